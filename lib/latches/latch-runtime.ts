@@ -45,9 +45,7 @@ const runtimes = new WeakMap<object, LatchRuntime>();
 /** Returns the runtime shared by the latch, barrier and counter services of one lock service. */
 export function latchRuntimeOf(locks: LockService): LatchRuntime {
   const { context } = runtimeOf(locks);
-  const runtime = runtimes.get(context) ?? new LatchRuntime(context);
-  runtimes.set(context, runtime);
-  return runtime;
+  return runtimes.getOrInsertComputed(context, () => new LatchRuntime(context));
 }
 
 export class LatchRuntime {

@@ -23,8 +23,7 @@ export function sharedPollTimer(clock: Clock): PollTimer {
     return { timer, callbacks };
   };
   return (callback, delayMs) => {
-    const group = groups.get(delayMs) ?? open(delayMs);
-    groups.set(delayMs, group);
+    const group = groups.getOrInsertComputed(delayMs, () => open(delayMs));
     group.callbacks.add(callback);
     return {
       clear() {

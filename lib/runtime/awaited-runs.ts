@@ -18,10 +18,7 @@ export class AwaitedRuns {
    * @param interrupt ends the run if the lock service stops first
    */
   add(groupKey: string | undefined, interrupt: () => void): () => void {
-    let resolveEnd!: () => void;
-    const ended = new Promise<void>((resolve) => {
-      resolveEnd = resolve;
-    });
+    const { promise: ended, resolve: resolveEnd } = Promise.withResolvers<void>();
     const closer = async (): Promise<void> => interrupt();
     this.runs.set(ended, groupKey);
     this.closers.add(closer);

@@ -43,8 +43,7 @@ export function passThroughByDefault(): void {
 function passThroughService(kind: ServiceKind, instance: object): object | undefined {
   // The decorators derive their own job runtime from the lock service.
   if (kind === 'jobs') return undefined;
-  const locks = services.get(instance) ?? passThroughLocks();
-  services.set(instance, locks);
+  const locks = services.getOrInsertComputed(instance, () => passThroughLocks());
   if (kind === 'locks') return locks;
   const type = kind === 'leaders' ? LeaderService : implementationFor(locks, 'ShardService', ShardService);
   return companionOf(locks, type);

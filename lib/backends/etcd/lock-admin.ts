@@ -2,7 +2,6 @@
 import type { HolderSnapshot, LockSnapshot, HolderId } from '../../spi/lock-backend.js';
 import { HolderGroup } from '../shared/holder-group.js';
 import { holdersOf } from '../shared/queue-order.js';
-import type { KeyValue } from './client/messages.js';
 import { queueOf, type Entry } from './entry.js';
 import type { WaitQueues } from './wait-queues.js';
 import type { EtcdClaimRegistry } from './etcd-claim-registry.js';
@@ -25,13 +24,7 @@ export class LockAdmin {
     const range = names.startingWith(prefix);
     for (let from = range.key; ;) {
       const { kvs, more } = await client.call('KV/Range', { ...range, key: from, limit: PAGE });
-      const byKey = new Map<string | undefined, KeyValue[]>();
-      for (const one of kvs) {
-        const key = names.keyOf(one.key);
-        const others = byKey.get(key);
-        if (others) others.push(one);
-        else byKey.set(key, [one]);
-      }
+      const byKey = Map.groupBy(kvs, ({ key }) => names.keyOf(key));
       const keys = [...byKey.keys()];
       // The last queue may continue on the next page.
       const cut = more ? keys.pop() : undefined;

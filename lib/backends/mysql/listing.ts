@@ -58,12 +58,7 @@ export type Row = readonly [
 
 /** Returns one JSON string per lock in key order, as PostgreSQL does. */
 export function listOf(rows: readonly Row[]): readonly string[] {
-  const byKey = new Map<string, Row[]>();
-  for (const row of rows) {
-    const same = byKey.get(row[0]);
-    if (same) same.push(row);
-    else byKey.set(row[0], [row]);
-  }
+  const byKey = Map.groupBy(rows, ([key]) => key);
   const keys = [...byKey.keys()].sort((a, b) => (a < b ? -1 : 1));
   return keys.map((key) => JSON.stringify(lockOf(key, byKey.get(key) ?? [])));
 }

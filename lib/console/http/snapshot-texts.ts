@@ -19,11 +19,8 @@ export class SnapshotTexts {
   serializer(write: boolean, isSummary: boolean): Serializer {
     const form = `${write} ${isSummary}`;
     return (snapshot) => {
-      const known = this.texts.get(snapshot) ?? new Map<string, SnapshotText>();
-      this.texts.set(snapshot, known);
-      const text = known.get(form) ?? this.serialize(snapshot, write, isSummary);
-      known.set(form, text);
-      return text;
+      const known = this.texts.getOrInsertComputed(snapshot, () => new Map<string, SnapshotText>());
+      return known.getOrInsertComputed(form, () => this.serialize(snapshot, write, isSummary));
     };
   }
 

@@ -6,12 +6,5 @@ export function groupByServer<T>(
   items: readonly T[],
   keyOf: (item: T) => string,
 ): ReadonlyMap<unknown, readonly T[]> {
-  const parts = new Map<unknown, T[]>();
-  for (const item of items) {
-    const server = backend.serverOf?.(keyOf(item));
-    const part = parts.get(server);
-    if (part) part.push(item);
-    else parts.set(server, [item]);
-  }
-  return parts;
+  return Map.groupBy(items, (item) => backend.serverOf?.(keyOf(item)));
 }

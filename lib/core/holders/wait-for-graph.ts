@@ -11,7 +11,8 @@ export class WaitForGraph {
     let blocked = holds.filter(({ waitsFor }) => waitsFor.length > 0);
     for (let count = Infinity; blocked.length < count;) {
       count = blocked.length;
-      this.byKey = new Map([...groupByKey(blocked)].filter(([key, { length }]) => staysBusy(key, length)));
+      const groups = Map.groupBy(blocked, ({ key }) => key);
+      this.byKey = new Map([...groups].filter(([key, { length }]) => staysBusy(key, length)));
       blocked = blocked.filter(({ waitsFor }) => waitsFor.some(({ key }) => this.byKey.has(key)));
     }
     this.blocked = blocked;
@@ -39,10 +40,4 @@ export class WaitForGraph {
       return cycle ? [cycle] : [];
     });
   }
-}
-
-function groupByKey(holds: readonly ReportedHold[]): Map<string, ReportedHold[]> {
-  const groups = new Map<string, ReportedHold[]>();
-  for (const hold of holds) groups.set(hold.key, [...(groups.get(hold.key) ?? []), hold]);
-  return groups;
 }

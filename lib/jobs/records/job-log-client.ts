@@ -454,9 +454,7 @@ function logName(job: string): string {
 }
 
 function logIn<S>(logs: Map<string, CachedLog<S>>, log: string, type: StateClass<S>): CachedLog<S> {
-  const cached = logs.get(log) ?? emptyLog(log, new type(undefined));
-  logs.set(log, cached);
-  return cached;
+  return logs.getOrInsertComputed(log, () => emptyLog(log, new type(undefined)));
 }
 
 function appendOf(

@@ -51,10 +51,7 @@ export class StartQueue {
     if (!start.isTimed || start.shards) return recording;
     const previous = this.latest.get(start.job);
     // The job's next tick awaits `turn`. `pass` resolves it with the run that this next tick has to wait for.
-    let pass!: (run: LocalRun | PreviousRun) => void;
-    const turn: PreviousRun = new Promise((resolve) => {
-      pass = resolve;
-    });
+    const { promise: turn, resolve: pass } = Promise.withResolvers<Awaited<PreviousRun>>();
     this.latest.set(start.job, turn);
     try {
       const recorded = await recording;

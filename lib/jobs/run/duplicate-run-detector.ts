@@ -51,15 +51,12 @@ export class DuplicateRunDetector {
   }
 
   private schedulersOf(schedule: Schedule): number {
-    const count = this.schedulers.get(schedule.kind) ?? this.countSchedulers(schedule);
-    this.schedulers.set(schedule.kind, count);
-    return count;
+    return this.schedulers.getOrInsertComputed(schedule.kind, () => this.countSchedulers(schedule));
   }
 
   /** @param limit the most duplicates of one run; further calls are direct ones */
   private isRepeat({ self: { constructor }, guard, schedule, site }: ScheduledCall, limit: number): boolean {
-    const runs = this.lastRuns.get(guard) ?? new Map<unknown, Run>();
-    this.lastRuns.set(guard, runs);
+    const runs = this.lastRuns.getOrInsertComputed(guard, () => new Map<unknown, Run>());
     const before = runs.get(constructor);
     const run = { atMs: this.clock.now(), tickMs: this.ticks.currentTick({ schedule, site }), duplicates: 0 };
     if (before && isSame(schedule, before, run) && ++before.duplicates <= limit) return true;

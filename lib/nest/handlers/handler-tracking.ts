@@ -50,10 +50,7 @@ export function followedByInterceptor(method: unknown, source: Observable<unknow
 
 /** A handler has succeeded when it has returned, and an Observable that needs a subscriber has run to its end. */
 function reportOutcome(result: Promise<unknown>, observers: readonly WorkObserver[]): Promise<unknown> {
-  let succeed: () => void;
-  const success = new Promise<void>((resolve) => {
-    succeed = resolve;
-  });
+  const { promise: success, resolve: succeed } = Promise.withResolvers<void>();
   for (const observer of observers) observer.onHandler(success);
   const fail = (): void => observers.forEach((observer) => observer.onIncomplete());
   return thenInSameTick(result, (value) => {

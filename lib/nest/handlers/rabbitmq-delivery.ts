@@ -25,8 +25,7 @@ export function rabbitMqDeliveryOf({ type, args }: HandlerCall): RabbitMqDeliver
   const context = args[1] as RmqContext;
   const [channel, message] = [context.getChannelRef(), context.getMessage()];
   if (!isObject(channel) || !isObject(message)) return undefined;
-  const watcher = channels.get(channel) ?? new ChannelWatcher(channel);
-  channels.set(channel, watcher);
+  const watcher = channels.getOrInsertComputed(channel, () => new ChannelWatcher(channel));
   return watcher.deliveryOf(message);
 }
 

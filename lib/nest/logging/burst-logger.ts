@@ -83,8 +83,11 @@ export class BurstLogger {
   }
 
   private omit(kind: string, name: string): void {
-    const omitted = this.omitted.get(kind) ?? { count: 0, names: new Set(), namesLength: 0 };
-    this.omitted.set(kind, omitted);
+    const omitted = this.omitted.getOrInsertComputed(kind, () => ({
+      count: 0,
+      names: new Set(),
+      namesLength: 0,
+    }));
     this.omittedCount++;
     omitted.count++;
     if (!omitted.names.has(name)) omitted.namesLength += name.length;

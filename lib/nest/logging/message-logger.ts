@@ -28,8 +28,7 @@ export class MessageLogger {
 
   add(event: LoggedEvent): void {
     const id = `${event.type} ${event.queue}`;
-    const burst = this.counts.get(id) ?? { first: event, count: 0 };
-    this.counts.set(id, burst);
+    const burst = this.counts.getOrInsertComputed(id, () => ({ first: event, count: 0 }));
     if (++burst.count <= MAX_LINES) this.logger.warn(describe(event));
     this.window.schedule();
   }

@@ -133,9 +133,7 @@ export class ReplicaState {
   }
 
   private indexOf(jobs: readonly string[]): ReadonlySet<string> {
-    const index = this.indexes.get(jobs) ?? new Set(jobs);
-    this.indexes.set(jobs, index);
-    return index;
+    return this.indexes.getOrInsertComputed(jobs, () => new Set(jobs));
   }
 
   /** Removes long-dead instances and unused job lists. */

@@ -49,8 +49,7 @@ export class ForeignLeaderDetector {
   private async checkElection(key: string, jobs: readonly JobDefinition[]): Promise<void> {
     const { logs, membership } = this.recorder;
     const { replicas, nowMs } = logs;
-    const election = this.elections.get(key) ?? { polledMs: nowMs - SUSPECT_POLL_MS };
-    this.elections.set(key, election);
+    const election = this.elections.getOrInsertComputed(key, () => ({ polledMs: nowMs - SUSPECT_POLL_MS }));
     const { live } = membership;
     const isSuspect = jobs.some(({ name }) => replicas.withJob(name, nowMs).length < live.length);
     if (nowMs - election.polledMs < (isSuspect ? SUSPECT_POLL_MS : IDLE_POLL_MS)) return;

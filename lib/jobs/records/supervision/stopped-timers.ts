@@ -65,8 +65,7 @@ export class StoppedTimers {
   private observePeers(job: JobDefinition): void {
     const { logs, replica: own } = this.recorder;
     const { replicas, nowMs } = logs;
-    const peers = this.peers.get(job) ?? new Map<string, PeerTimer>();
-    this.peers.set(job, peers);
+    const peers = this.peers.getOrInsertComputed(job, () => new Map<string, PeerTimer>());
     const live = new Set(replicas.withJob(job.name, nowMs));
     let isRunning = job.isStarted();
     for (const { replica, sinceMs = 0 } of replicas.all) {

@@ -101,9 +101,7 @@ export class DocumentTable {
   }
 
   private nameOf(text: string): string {
-    const name = this.names.get(text) ?? preparedName('cell', text);
-    this.names.set(text, name);
-    return name;
+    return this.names.getOrInsertComputed(text, () => preparedName('cell', text));
   }
 
   /** Never rejects: the next sweep finds the same rows. */

@@ -127,10 +127,7 @@ export class SqlSignalStore implements SignalStore {
 
 /** Sends a test notification, because a connection pooler may accept LISTEN and deliver nothing. */
 async function receivesNotifications(link: SqlLink, db: SignalSqlExecutor, clock: Clock): Promise<boolean> {
-  let onEcho = (): void => undefined;
-  const echo = new Promise<void>((resolve) => {
-    onEcho = resolve;
-  });
+  const { promise: echo, resolve: onEcho } = Promise.withResolvers<void>();
   const probe = link.listen({ receive: () => onEcho(), missed: () => undefined });
   const { channel, mark } = probe;
   try {

@@ -78,9 +78,7 @@ export class NodeRedisClusterAdapter extends EventEmitter implements RedisCluste
       const addresses = Array.from(slots, (shard) => {
         if (!shard) return [];
         const { master } = shard;
-        const found = known.get(master) ?? [formatAddress(master)];
-        known.set(master, found);
-        return found;
+        return known.getOrInsertComputed(master, () => [formatAddress(master)]);
       });
       this.slotCache = { of: slots, addresses };
     }

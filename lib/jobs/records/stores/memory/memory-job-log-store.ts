@@ -39,8 +39,7 @@ export class MemoryJobLogStore implements JobLogStore {
     );
     if (append) {
       const { log: name, entry, position, base } = append;
-      const log = this.logs.get(name) ?? { generation: 0, base: '', tail: '' };
-      this.logs.set(name, log);
+      const log = this.logs.getOrInsertComputed(name, () => ({ generation: 0, base: '', tail: '' }));
       if (base !== undefined && log.generation === position.generation)
         Object.assign(log, { generation: log.generation + 1, base, tail: log.tail.slice(position.length) });
       log.tail += `${nowMs} ${entry}\n`;

@@ -106,9 +106,7 @@ export class MemoryScheduleStore implements ScheduleStore {
 
   private indexOf({ handler }: Pick<ScheduleRow, 'handler'>): ScheduleRow[] {
     const { indexes } = this.data;
-    const index = indexes.get(handler) ?? [];
-    indexes.set(handler, index);
-    return index;
+    return indexes.getOrInsertComputed(handler, () => []);
   }
 }
 
