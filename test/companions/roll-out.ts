@@ -58,7 +58,7 @@ export function useProgram(program: string, ...first: string[]): (url: string) =
     });
     const ended = once(child, 'exit');
     const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
-    const { value: url } = (await lines.next()) as IteratorResult<string, undefined>;
+    const { value: url } = await lines.next();
     if (url === undefined) throw new Error(`${program} did not start`);
     return closeLater({
       url,

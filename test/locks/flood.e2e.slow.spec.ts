@@ -46,7 +46,10 @@ async function metric(name: string): Promise<Record<string, unknown>> {
   const points: DataPoint<unknown>[] =
     all.find(({ descriptor }) => descriptor.name === name)?.dataPoints ?? [];
   return Object.fromEntries(
-    points.map(({ attributes, value }) => [String(attributes['interlock.outcome'] ?? 'all'), value]),
+    points.map(({ attributes, value }) => [
+      (attributes['interlock.outcome'] as string | undefined) ?? 'all',
+      value,
+    ]),
   );
 }
 

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { NewMessage, Settlement, QueueRules } from '../../lib/queues/queue-store.js';
 
 /** Every command takes this long. No duration below is a multiple of it, so nothing is due exactly at a command. */

@@ -3,7 +3,7 @@
  * `INTERLOCK_MODEL_SEED` selects other sequences.
  */
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { IS_SAMPLED } from '../support/variants.js';
 import { describeEdgeCases } from './edge-case-suite.js';
 import { anyScenario, orderingScenario } from './model-commands.js';
@@ -26,8 +26,9 @@ describe.each(VIRTUAL_TIME_STORES)('the queue store on $name', ({ start, isSql =
   ])(
     'matches the reference model for %s',
     async (_, scenarios, numRuns) => {
-      const property = fc.asyncProperty(scenarios, (scenario) => new ModelRun(fixture, scenario).run());
-      await fc.assert(property, { seed, numRuns, plugins: [fc.unbiased()], includeErrorInReport: true });
+      const property = fc.property(scenarios, (scenario) => new ModelRun(fixture, scenario).run());
+      const plugins = [fc.unbiased(), fc.defaultReporter({ includeErrorInReport: true })];
+      await fc.assert(property, { seed, numRuns, plugins, noDefaultPlugins: true });
     },
     120_000 + RUNS * 2_000,
   );

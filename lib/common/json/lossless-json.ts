@@ -51,7 +51,7 @@ function describeLossyObject(value: unknown): string | undefined {
   // fast path: each check below is a native call
   if (typeof value !== 'object' || value === null || isPlain(value)) return undefined;
   if (types.isDate(value)) return Number.isNaN(value.getTime()) ? 'an invalid Date' : undefined;
-  if (types.isNativeError(value) && !('toJSON' in value)) return 'an Error';
+  if (Error.isError(value) && !('toJSON' in value)) return 'an Error';
   const isOpaque = OPAQUE.some((is) => is(value)) || ArrayBuffer.isView(value);
   return isOpaque ? `a ${value.constructor.name}` : undefined;
 }

@@ -73,7 +73,7 @@ function lossyKind(value: unknown): string | undefined {
   if (types.isDate(value)) return Number.isNaN(value.getTime()) ? 'an invalid Date' : undefined;
   if (ArrayBuffer.isView(value)) return className(value);
   if (hasToJson(value) || types.isBoxedPrimitive(value)) return undefined;
-  if (types.isNativeError(value)) return 'an Error';
+  if (Error.isError(value)) return 'an Error';
   const isContainer = types.isMap(value) || types.isSet(value) || types.isPromise(value);
   return isContainer || hidesContent(value, prototype) ? className(value) : undefined;
 }

@@ -73,6 +73,7 @@ function decode(metadata = ''): Context {
     spanId,
     traceFlags: Number.parseInt(flags, 16),
     isRemote: true,
+    // oxlint-disable-next-line typescript/no-deprecated -- its replacement is in the SDK, which is not a dependency
     ...(state !== undefined && { traceState: createTraceState(state) }),
   });
 }

@@ -1,5 +1,4 @@
 /** Recognizes the ways in which a handler fails without throwing. */
-import { isNativeError } from 'node:util/types';
 import { sendsOwnResponse } from '../internals/handler-metadata.js';
 import { isWebResponse } from '../internals/streamed-results.js';
 import type { HandlerCall } from './handler-call.js';
@@ -25,5 +24,5 @@ export function isErrorResult({ type }: HandlerCall, value: unknown): boolean {
 }
 
 function isError(value: unknown): boolean {
-  return value instanceof Error || isNativeError(value);
+  return value instanceof Error || Error.isError(value);
 }

@@ -1,7 +1,7 @@
 import { fork, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { CompiledLibrary } from '../../support/processes/compiled-library.js';
 import { IS_SAMPLED } from '../../support/variants.js';
 import type { Attempt, Result } from './offline-child.js';
@@ -185,7 +185,7 @@ describe('a password', () => {
       .tuple(fc.constantFrom(...BACKENDS), password, mutation, fc.oneof(fc.constant(asArgument), misplaced))
       .map(([name, secret, mutate, use]) => use(name, mutate(`${name}://app:${secret}@${HOST}/1`)));
     await fc.assert(
-      fc.asyncProperty(calls, async (call) => {
+      fc.property(calls, async (call) => {
         const { output } = await attempt(...call);
         expect(output).not.toBe('');
         expect(output).not.toMatch(SECRET);

@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isGrant, type Claim, type Grant } from '../../../lib/spi/lock-backend.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
 import { EtcdFixture } from '../../support/backends/etcd-fixture.js';
@@ -61,11 +61,8 @@ it.each(variants([1, 2, 3, 4, 5]))(
       ),
     });
     const pending: (() => Promise<unknown>)[] = [];
-    for (const { by, end, nextTtlMs, ...given } of fc.sample(attempt, {
-      seed,
-      numRuns: 150,
-      unbiased: true,
-    })) {
+    const attempts = await fc.sample(fc.noBias(attempt), { seed, numRuns: 150 });
+    for (const { by, end, nextTtlMs, ...given } of attempts) {
       const [backend, other] = [backends[by]!, backends[1 - by]!];
       const claim: Claim = fixture.claim({ ...given, ...(given.mode === 'permits' && { of: 2 }) });
       const response = backend.claim(claim);

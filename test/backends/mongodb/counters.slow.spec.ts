@@ -1,6 +1,6 @@
 /** Counters that the server computes, beside the compare-and-set that the other backends use. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { MongoClient } from 'mongodb';
 import { LockService, memory, type LockBackend } from 'nestjs-interlock';
 import { CounterService } from 'nestjs-interlock/latches';
@@ -93,7 +93,7 @@ describe('a MongoDB counter', () => {
     let runs = 0;
 
     await fc.assert(
-      fc.asyncProperty(fc.array(call, { minLength: 8, maxLength: 12 }), async (calls) => {
+      fc.property(fc.array(call, { minLength: 8, maxLength: 12 }), async (calls) => {
         const name = `random-${++runs}`;
         const run = async (on: CounterService) =>
           (await Promise.all(calls.map((each) => each(on, name).catch(String)))).concat(await on.get(name));

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { once } from 'node:events';
 import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -115,7 +115,7 @@ async function exchange(
 describe('the response decoder', () => {
   it('reads frames however they are split', () =>
     fc.assert(
-      fc.asyncProperty(samples, fc.integer({ min: 1, max: 80 }), async ({ request, frame, value }, size) => {
+      fc.property(samples, fc.integer({ min: 1, max: 80 }), async ({ request, frame, value }, size) => {
         const seen = await exchange(request, Buffer.concat([EVENT, frame]), size);
         expect(seen).toMatchObject({ value, error: undefined, events: ['/watched'] });
       }),
@@ -124,7 +124,7 @@ describe('the response decoder', () => {
 
   it('reports an unknown outcome for a truncated frame, and takes it as no proof of a live session', () =>
     fc.assert(
-      fc.asyncProperty(samples, fc.nat(), fc.boolean(), async ({ request, frame }, cut, fixesLength) => {
+      fc.property(samples, fc.nat(), fc.boolean(), async ({ request, frame }, cut, fixesLength) => {
         const part = frame.subarray(0, 4 + (cut % (frame.length - 4)));
         const seen = await exchange(request, fixesLength ? withInt(part, 0, part.length - 4) : part);
         expect(seen).toMatchObject({ error: { name: 'ZookeeperSilence', wasSent: true }, isAgreed: false });
@@ -134,7 +134,7 @@ describe('the response decoder', () => {
 
   it('rejects an oversized frame by its length, without buffering it', () =>
     fc.assert(
-      fc.asyncProperty(samples, fc.integer({ min: 2 ** 26 + 1 }), async ({ request, frame }, length) => {
+      fc.property(samples, fc.integer({ min: 2 ** 26 + 1 }), async ({ request, frame }, length) => {
         const { error } = await exchange(request, withInt(frame, 0, length));
         expect(String(error)).toContain('does not use the ZooKeeper protocol');
       }),
@@ -143,7 +143,7 @@ describe('the response decoder', () => {
 
   it('settles the request whichever field is corrupt', () =>
     fc.assert(
-      fc.asyncProperty(samples, fc.nat(), extremes, async ({ request, frame }, offset, value) => {
+      fc.property(samples, fc.nat(), extremes, async ({ request, frame }, offset, value) => {
         const { error } = await exchange(request, withInt(Buffer.concat([EVENT, frame]), offset, value));
         expect([undefined, ZookeeperConnectionLoss, ZookeeperRejection]).toContain(error?.constructor);
       }),

@@ -115,7 +115,7 @@ async function start(library: CompiledLibrary, server: Server) {
   const sent = <T extends Report['type']>(wanted: T) =>
     reports.filter((report): report is Extract<Report, { type: T }> => report.type === wanted);
   const lines = createInterface(child.stdout as NodeJS.ReadableStream)[Symbol.asyncIterator]();
-  const { value: url } = (await lines.next()) as IteratorResult<string, undefined>;
+  const { value: url } = await lines.next();
   if (url === undefined) throw new Error('The application did not start.');
   return {
     url,

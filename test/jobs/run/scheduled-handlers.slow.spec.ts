@@ -138,7 +138,7 @@ describe('a scheduled method that is also a handler', () => {
 
   it.each<[string, MethodDecorator]>([
     ['@MessagePattern', MessagePattern('sync')],
-    ['@EventPattern', EventPattern('sync') as MethodDecorator],
+    ['@EventPattern', EventPattern('sync')],
     ['@SubscribeMessage', SubscribeMessage('sync')],
   ])('is called by %s during a pause, but not by its timer', async (_name, handler) => {
     const Job = providerWith([handler, Interval(5_000), Locked('job')], () =>

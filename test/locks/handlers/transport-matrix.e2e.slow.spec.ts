@@ -57,7 +57,7 @@ const CARRIERS: Record<string, Carrier> = {
     send: async (module) => lastValueFrom((await rpcClient(module)).send<unknown>('run', {})),
   },
   '@EventPattern': {
-    decorator: EventPattern('run') as MethodDecorator,
+    decorator: EventPattern('run'),
     send: async (module) => lastValueFrom((await rpcClient(module)).emit<unknown>('run', {})),
   },
   WebSocket: {

@@ -147,7 +147,7 @@ export function microservice(name: string, settings: () => object | Promise<obje
     name: `${name} ${isEvent ? 'events' : 'messages'}`,
     features: ['results', 'empty'],
     input: Payload(),
-    route: (route) => (isEvent ? (EventPattern(route) as MethodDecorator) : MessagePattern(route)),
+    route: (route) => (isEvent ? EventPattern(route) : MessagePattern(route)),
     declare: controller,
     async start(module) {
       const options = await settings();

@@ -149,7 +149,7 @@ export const MESSAGE: Carrier = {
 
 export const EVENT: Carrier = {
   name: '@EventPattern',
-  decorator: EventPattern('run') as MethodDecorator,
+  decorator: EventPattern('run'),
   declare: controller,
   async connect(module) {
     const client = await rpcClient(module);

@@ -49,7 +49,7 @@ export class VirtualTime {
         next.run();
         immediately(step);
       } catch (error) {
-        reject(error as Error);
+        reject(error);
       }
     };
     immediately(step);

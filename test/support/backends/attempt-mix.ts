@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isGrant, type LockBackend } from '../../../lib/spi/lock-backend.js';
 import type { BackendFixture } from './backend-fixture.js';
 import { until } from '../until.js';
@@ -29,7 +29,7 @@ export async function runAttemptMix(fixture: BackendFixture, mix: AttemptMix): P
     queue: fc.boolean(),
     action: fc.constantFrom('release', 'linger', 'renew', 'abandon', 'resend'),
   });
-  const attempts = fc.sample(attempt, { seed: mix.seed, numRuns: ATTEMPTS }).entries();
+  const attempts = (await fc.sample(attempt, { seed: mix.seed, numRuns: ATTEMPTS })).entries();
   // The server refuses an owner that an earlier mix has abandoned.
   const run = randomUUID();
   const outcomes = new Set<string>();

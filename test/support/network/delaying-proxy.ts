@@ -31,7 +31,7 @@ export class DelayingProxy extends TcpProxy {
   }
 
   protected join(client: Socket, server: Socket): void {
-    client.on('data', (bytes) => {
+    client.on('data', (bytes: Buffer) => {
       if (this.held) this.held.push({ to: server, bytes });
       else server.write(bytes);
     });

@@ -26,7 +26,8 @@ afterAll(() => server.stop());
 
 describe.each([
   ['mongodb', driver],
-  ['mongoose', mongoose.mongo],
+  // Mongoose has its own copy of the driver, in an older version.
+  ['mongoose', mongoose.mongo as unknown as typeof driver],
 ])('a client of %s', (name, { MongoClient, ObjectId }) => {
   const newClient = () =>
     new MongoClient(server.url, { heartbeatFrequencyMS: 500 }) as unknown as DriverClient;
