@@ -169,8 +169,10 @@ function samplingProgram({ sentry }: Tracker): string {
       const printed = shares();
       Object.assign(Sentry.getClient().getOptions(), { tracesSampler: undefined, tracesSampleRate: 0.1 });
       process.stdout.write(JSON.stringify([printed, shares()]), () => process.exit());`;
+  // The provider of sdk-trace-base reads its sampler from the environment, and that of sdk-trace does not.
   return `import { ROOT_CONTEXT, trace } from '@opentelemetry/api';
     import { TracerProvider } from '@opentelemetry/sdk-trace';
+    import { BasicTracerProvider } from '@opentelemetry/sdk-trace-base';
     Object.assign(process.env, { OTEL_TRACES_SAMPLER: 'parentbased_traceidratio', OTEL_TRACES_SAMPLER_ARG: '0.1' });
     ${samplerCode}
     const parentOf = (traceFlags) => traceFlags === undefined
@@ -180,7 +182,7 @@ function samplingProgram({ sentry }: Tracker): string {
     const isTraced = (flag) => tracer.startSpan('GET /', {}, parentOf(flag)).isRecording();
     ${shares}
     const printed = shares();
-    tracer = new TracerProvider().getTracer('shop');
+    tracer = new BasicTracerProvider().getTracer('shop');
     process.stdout.write(JSON.stringify([printed, shares()]));`;
 }
 
