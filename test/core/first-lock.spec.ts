@@ -1,9 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockTimeoutError } from '../../lib/common/errors/errors.js';
-import {
-  beginTransaction,
-  enableManualTransactions,
-} from '../../lib/core/boundaries/transaction-tracking.js';
+import { enableManualTransactions } from '../../lib/core/boundaries/manual-transaction.js';
+import { beginTransaction } from '../../lib/core/boundaries/transaction-tracking.js';
 import type { LockBackend } from '../../lib/spi/lock-backend.js';
 import { changed, setUp } from '../support/apps/rig.js';
 

@@ -1,11 +1,13 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { runAsHandler } from '../../lib/core/boundaries/handler-scope.js';
-import { adoptManualTransactions } from '../../lib/core/boundaries/manual-transaction.js';
+import {
+  enableManualTransactions,
+  adoptManualTransactions,
+} from '../../lib/core/boundaries/manual-transaction.js';
 import {
   activeTransactions,
   beginTransaction,
   currentTransaction,
-  enableManualTransactions,
   runTransaction,
 } from '../../lib/core/boundaries/transaction-tracking.js';
 import type { Transaction, TransactionOutcome } from '../../lib/core/boundaries/transaction.js';

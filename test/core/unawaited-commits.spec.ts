@@ -1,9 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { endCommit, runCommit, watchForLateCommit } from '../../lib/core/boundaries/pending-commit.js';
-import {
-  beginTransaction,
-  enableManualTransactions,
-} from '../../lib/core/boundaries/transaction-tracking.js';
+import { enableManualTransactions } from '../../lib/core/boundaries/manual-transaction.js';
+import { beginTransaction } from '../../lib/core/boundaries/transaction-tracking.js';
 import type { Transaction } from '../../lib/core/boundaries/transaction.js';
 import { detached } from '../../lib/core/context/scope-storage.js';
 import type { GuardOptions } from '../../lib/core/input/options.js';

@@ -220,6 +220,7 @@ export function tracksManualTransactions(): boolean {
   return isTracked;
 }
 
-export function startTrackingManualTransactions(): void {
+/** Call at startup if the application has a library with manual transactions. */
+export function enableManualTransactions(): void {
   isTracked = true;
 }

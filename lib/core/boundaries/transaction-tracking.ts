@@ -19,7 +19,7 @@ import {
 import { assertCommittable } from './commit-guard.js';
 import { watchForEscape } from './escaped-client.js';
 import { InferredTransactions } from './inferred-transactions.js';
-import { ManualTransaction, startTrackingManualTransactions } from './manual-transaction.js';
+import { ManualTransaction } from './manual-transaction.js';
 import { enclosingRequestScopes } from './request-scope.js';
 import { Transaction, type TransactionOutcome, type TransactionSource } from './transaction.js';
 
@@ -152,13 +152,6 @@ function enter(transaction: Transaction, outer: CallerContext): Transaction {
 export function beginThrough<R>(transaction: Transaction, begin: () => R): R {
   const opening = { transaction, isJoined: false, others: [] };
   return contextStorage.run({ ...copyOfContext(), opening }, begin);
-}
-
-/** Call at startup if the application has a library with manual transactions. */
-export function enableManualTransactions(): void {
-  startTrackingManualTransactions();
-  // This activates the storage. Before Node.js 24, all promises that predate its first use would share one context.
-  contextStorage.run(copyOfContext(), () => undefined);
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Finds the classes of database libraries, among the loaded modules or through a client, and tracks their transactions. */
 import { isProxy } from 'node:util/types';
 import { LockConfigurationError } from '../../common/errors/errors.js';
-import { enableManualTransactions } from '../../core/boundaries/transaction-tracking.js';
+import { enableManualTransactions } from '../../core/boundaries/manual-transaction.js';
 import { targetOf } from '../../nest/internals/instrumented-providers.js';
 import { drizzle } from './adapters/drizzle.js';
 import { knex } from './adapters/knex.js';

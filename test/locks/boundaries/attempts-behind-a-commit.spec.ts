@@ -4,10 +4,8 @@ import { Injectable } from '@nestjs/common';
 import { detached, Locked, LockService } from 'nestjs-interlock';
 import { firstValueFrom, from, Observable } from 'rxjs';
 import { runCommit } from '../../../lib/core/boundaries/pending-commit.js';
-import {
-  beginTransaction,
-  enableManualTransactions,
-} from '../../../lib/core/boundaries/transaction-tracking.js';
+import { enableManualTransactions } from '../../../lib/core/boundaries/manual-transaction.js';
+import { beginTransaction } from '../../../lib/core/boundaries/transaction-tracking.js';
 import { LeaderApps } from '../../support/apps/leader-app.js';
 import { recordLog } from '../../support/apps/log-recorder.js';
 

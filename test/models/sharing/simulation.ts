@@ -1,6 +1,6 @@
 import { Logger } from '@nestjs/common';
 import { memory, MemoryServer } from '../../../lib/backends/memory/index.js';
-import { enableManualTransactions } from '../../../lib/core/boundaries/transaction-tracking.js';
+import { enableManualTransactions } from '../../../lib/core/boundaries/manual-transaction.js';
 import { LockService } from '../../../lib/locks/lock.service.js';
 import { ManualClock } from '../../../lib/testing/manual-clock.js';
 import { Random } from '../simulator/random.js';

@@ -2,10 +2,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Injectable } from '@nestjs/common';
 import { Locked } from 'nestjs-interlock';
-import {
-  beginTransaction,
-  enableManualTransactions,
-} from '../../../lib/core/boundaries/transaction-tracking.js';
+import { enableManualTransactions } from '../../../lib/core/boundaries/manual-transaction.js';
+import { beginTransaction } from '../../../lib/core/boundaries/transaction-tracking.js';
 import type { Transaction } from '../../../lib/core/boundaries/transaction.js';
 import { Gate } from '../gate.js';
 
