@@ -36,6 +36,7 @@ export class Postponement {
   /** Whether a lease has to end before the call may start. Set by `begin`. */
   isBlocked = false;
   private readonly caller: Caller;
+  private kept: HeldLock | undefined;
   /** Set once the call is announced. Takes its lease when that has ended. */
   private endAnnouncement: ((lease: HeldLease | undefined) => void) | undefined;
 
@@ -59,7 +60,7 @@ export class Postponement {
 
   async run(acquire: (call: LockCall) => Promise<AcquireResult>): Promise<AcquireResult> {
     const { caller, context } = this;
-    const kept = this.lockToKeep();
+    const kept = (this.kept = this.lockToKeep());
     kept?.addShare();
     const endRequest = this.options.holdUntil === 'request' ? extendRequest() : undefined;
     let result: AcquireResult | undefined;
@@ -88,8 +89,8 @@ export class Postponement {
    * Such an attempt therefore waits for the call, for at most that delay. Call before the holder's own caller resumes.
    */
   private announce(delayMs: number): void {
-    const { context, service, call, options } = this;
-    if (options.mode !== 'exclusive' || call.record?.hasCallback === false) return;
+    const { context, service, call, options, kept } = this;
+    if ((kept ?? options).mode !== 'exclusive' || call.record?.hasCallback === false) return;
     if (this.endAnnouncement || this.blockers().length > 0) return;
     const { promise, resolve } = Promise.withResolvers<HeldLease | undefined>();
     this.endAnnouncement = resolve;

@@ -363,6 +363,12 @@ test('a shutdown does not wait for the lease that a listener has got from acquir
   ).toBe('+e -e closed later');
 });
 
+test("a single attempt waits for a delayed reader that has kept its caller's exclusive lock", async () => {
+  const { pause, call, finish } = await start();
+  const holder = call('e', {}, () => (void call('r', { mode: 'shared' }), pause(100)));
+  expect(await finish(holder.then(() => call('next', { wait: 0 })))).toBe('+e -e +r -r +next -next');
+});
+
 test('tryAcquire does not wait for a sibling', async () => {
   const { locks, log, pause, call, finish } = await start();
   const attempt = () =>

@@ -26,7 +26,6 @@ import {
   noteRunner,
   operationOn,
   trackOperations,
-  transactions,
   type TypeOrmClasses,
 } from './typeorm-operations.js';
 
@@ -60,6 +59,7 @@ interface QueryRunner extends Member {
 
 const SET_STATEMENT = /^\s*set (?:transaction isolation level ([a-z ]+))?/i;
 
+const transactions = new WeakMap<object, SqlTransaction>();
 /** By query runner, the level that `SET TRANSACTION` has given its next transaction on MySQL. */
 const nextLevels = new WeakMap<object, string>();
 /** The transactions that the application ends with calls of its own. */

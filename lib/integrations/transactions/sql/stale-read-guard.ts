@@ -20,7 +20,7 @@ const ISOLATION_QUERY =
 /** Set inside a library's write method, with the lock scope of its caller. */
 const writing = privateSlot<{ readonly scope: Scope | undefined }>('writing');
 
-/** Runs a library's write method that reads back the generated columns of its rows. Those rows are its own, and current. */
+/** Runs a library's write method, whose own reads are not refused: it looks up its rows, or reads back their columns. */
 export function runWrite<R>(write: () => R): R {
   return writing.run({ scope: currentScope() }, write);
 }

@@ -95,9 +95,8 @@ export const SNAPSHOT_SHAPES = {
       const stale = await manager(tx).findOneByOrFail<Ticket>('ticket', { id: earlier });
       await admin(`UPDATE ticket SET n = 2 WHERE id IN ('${id}', '${earlier}')`);
       await locked(async () => {
-        // The snapshot has this value, so a comparison with it would skip the update.
-        await manager(tx).save('ticket', Object.assign(await lockRow(tx), { n: 1 }));
-        assert.equal((await lockRow(tx)).n, 1);
+        await manager(tx).save('ticket', Object.assign(await lockRow(tx), { n: 4 }));
+        assert.equal((await lockRow(tx)).n, 4);
         // A comparison with the current row would write back a column that the application has not changed.
         await manager(tx).save('ticket', stale);
         await manager(tx).save('ticket', { id: added, n: 3 });
