@@ -12,8 +12,8 @@ const BRIEF_MS = 200;
 export interface AnnouncedRelease {
   /** Settles when the key has been released. */
   readonly released: Promise<unknown>;
-  /** How long a single attempt waits for it after the earlier ones, if not briefly. */
-  readonly limitMs?: number;
+  /** How long a single attempt that has waited for the earlier ones waits for it, if not briefly. */
+  readonly limitMs?: (waitedMs: number) => number;
   /** Whether the release waits for the running code, which therefore must not wait for it. */
   awaitsCaller?(): boolean;
   /** Reports a call that was skipped because the release took too long. */
@@ -69,7 +69,8 @@ async function awaitAll(
   for (let releases = pending(); releases.length > 0; releases = pending())
     for (const { released, limitMs } of releases) {
       const waitedMs = clock.now() - startMs;
-      const leftMs = limitMs === undefined ? BRIEF_MS - waitedMs : Math.min(limitMs, maxMs - waitedMs);
+      const leftMs =
+        limitMs === undefined ? BRIEF_MS - waitedMs : Math.min(limitMs(waitedMs), maxMs - waitedMs);
       const settled = (): Promise<unknown> => unlessAborted(signal, Promise.allSettled([released]));
       if (leftMs <= 0 || signal?.aborted || !(await outcomeOf(clock, leftMs, settled)).ok) return;
     }

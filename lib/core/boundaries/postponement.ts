@@ -19,6 +19,9 @@ import { enclosingRequestScopes, findRequestScope } from './request-scope.js';
 /** The watchers of each lease's end; null once it has ended. */
 const endWatchers = new WeakMap<HeldLease, Set<() => void> | null>();
 
+/** For the lease of a postponed call, its delay and that of the calls which led to it. */
+const delays = new WeakMap<HeldLease, number>();
+
 /** Returns a record for the result of a guarded call, if the call may have to be postponed. */
 export function resultToWatch(): AwaitedResult | undefined {
   return currentScope() || emitterStorage.getStore() ? new AwaitedResult() : undefined;
@@ -37,6 +40,7 @@ export class Postponement {
   isBlocked = false;
   private readonly caller: Caller;
   private kept: HeldLock | undefined;
+  private totalDelayMs = 0;
   /** Set once the call is announced. Takes its lease when that has ended. */
   private endAnnouncement: ((lease: HeldLease | undefined) => void) | undefined;
 
@@ -73,7 +77,10 @@ export class Postponement {
       const needsServer = !kept || this.wanted.length > 1;
       if (this.options.waitMs === 0 && needsServer) await ended?.release().catch(() => undefined);
       result = await acquire({ ...this.call, kept, wasPostponed: ended !== undefined });
-      if (ended && result instanceof HeldLease) offerScope(result);
+      if (ended && result instanceof HeldLease) {
+        offerScope(result);
+        delays.set(result, this.totalDelayMs);
+      }
       return result;
     } finally {
       if (kept) void new HeldLease(context.acquirer.held, [kept])[Symbol.asyncDispose]();
@@ -88,17 +95,19 @@ export class Postponement {
    * Without its delay, the call might have ended before its holder, so that the next single attempt found the key free.
    * Such an attempt therefore waits for the call, for at most that delay. Call before the holder's own caller resumes.
    */
-  private announce(delayMs: number): void {
+  private announce(delayMs: number, holder: HeldLease): void {
     const { context, service, call, options, kept } = this;
     if ((kept ?? options).mode !== 'exclusive' || call.record?.hasCallback === false) return;
     if (this.endAnnouncement || this.blockers().length > 0) return;
+    const inheritedMs = delays.get(holder) ?? 0;
+    this.totalDelayMs = inheritedMs + delayMs;
     const { promise, resolve } = Promise.withResolvers<HeldLease | undefined>();
     this.endAnnouncement = resolve;
     const released = promise.then((lease) => lease?.release());
     for (const { key } of this.wanted)
       context.acquirer.announceRelease(key, {
         released,
-        limitMs: delayMs,
+        limitMs: (waitedMs) => delayMs + Math.max(0, inheritedMs - waitedMs),
         awaitsCaller: () =>
           holdInScope(service, key) !== undefined ||
           currentEmitters().some((one) => leasesOf(one, service, key).length > 0),
@@ -144,7 +153,7 @@ export class Postponement {
     if (signal) onceAborted(signal, wake);
     const startMs = settings.clock.now();
     const onEnd = (): void => {
-      this.announce(settings.clock.now() - startMs);
+      if (blocker) this.announce(settings.clock.now() - startMs, blocker);
       wake();
     };
     let ended: HeldLease | undefined;

@@ -194,6 +194,20 @@ describe.each<[string, (started: Started, work: () => Promise<unknown>) => unkno
     expect(await t.finish(next)).toBe(`+e -e ${end}`);
   });
 
+  test.each([
+    ['runs if the whole chain would have ended', 180, '+next -next'],
+    ['is refused if its last link would still be running', 201, 'LockTimeoutError'],
+  ])('after a chain of them, the next single attempt %s', async (_how, lastMs, end) => {
+    const t = await start();
+    const last = () => t.locks.using('k', () => t.pause(lastMs));
+    const first = () => t.locks.using('k', () => t.pause(10).then(() => void begin(t, last)));
+    const holder = t.call('e', {}, () => (begin(t, first), t.pause(200)));
+    const next = holder
+      .then(() => t.call('next', { wait: 0 }))
+      .catch((error: Error) => t.log.push(error.name));
+    expect(await t.finish(next)).toBe(`+e -e ${end}`);
+  });
+
   test('refuse a listener of theirs that declines to share and to wait', async () => {
     const t = await start();
     const listener = () =>
