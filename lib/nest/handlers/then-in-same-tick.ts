@@ -11,15 +11,8 @@ export function thenInSameTick(
 ): Promise<unknown> {
   // A gateway of Nest passes only the first callback.
   const then = (resolve: (value: unknown) => void, reject?: (error: unknown) => void): Promise<void> => {
-    const deliver = (value: unknown): void => {
-      try {
-        resolve(onResult(value));
-      } catch (error) {
-        if (!reject) throw error;
-        reject(error);
-      }
-    };
-    return promise.then(deliver, onError ? (error: unknown) => onError(error).catch(reject) : reject);
+    const result = promise.then((value) => resolve(onResult(value)), onError);
+    return reject ? result.catch(reject) : result;
   };
   return { then } as Promise<unknown>;
 }
