@@ -8,7 +8,8 @@ import type { ConnectionDiagnostics } from '../shared/connection/connection-diag
 import { resolveServerList } from '../shared/connection/connection-options.js';
 import { quotePart, WITHHELD } from '../shared/connection/connection-string.js';
 import { refuseConflict } from '../shared/connection/place.js';
-import type { EtcdCertificates, Login } from './client/etcd-client.js';
+import type { EtcdCertificates } from './client/channel-security.js';
+import type { Login } from './client/etcd-client.js';
 
 /** The options of `etcd()`. */
 export interface EtcdOptions {

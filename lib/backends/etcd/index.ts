@@ -9,7 +9,7 @@ import { checkTarget } from '../shared/connection/check-target.js';
 import { EtcdBackend } from './etcd-backend.js';
 import { EXAMPLE, settingsOf, type EtcdOptions } from './etcd-settings.js';
 
-export type { EtcdCertificates } from './client/etcd-client.js';
+export type { EtcdCertificates } from './client/channel-security.js';
 export type { EtcdOptions } from './etcd-settings.js';
 
 /**

@@ -1,3 +1,6 @@
+import { once } from 'node:events';
+import { connect, createServer } from 'node:net';
+import { pipeline } from 'node:stream';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { promises as dns } from 'node:dns';
 import { readFile } from 'node:fs/promises';
@@ -137,6 +140,21 @@ describe('one member', () => {
     expect((await startFailure(etcd(server.url))).message).toMatch(
       /self-signed certificate.*or the certificate itself/s,
     );
+    await certificate.remove();
+  });
+
+  it('with TLS is refused at an IP address that its certificate does not name', async () => {
+    const certificate = await Certificate.issue('IP:127.0.0.1,DNS:etcd.invalid');
+    const { file, keyFile } = certificate;
+    const [cert, key] = [await certificate.read(), await readFile(keyFile)];
+    await using server = await EtcdServer.startSecure(file, keyFile);
+    const port = Number(new URL(server.url).port);
+    await using relay = createServer((client) =>
+      pipeline(client, connect(port, '127.0.0.1'), client, () => undefined),
+    );
+    await once(relay.listen(port, '127.0.0.2'), 'listening');
+    const failure = await startFailure(etcd(`https://127.0.0.2:${port}`, { tls: { ca: cert, cert, key } }));
+    expect(failure.message).toContain('does not match certificate');
     await certificate.remove();
   });
 });

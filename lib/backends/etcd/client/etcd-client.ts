@@ -2,6 +2,7 @@
 import type { ClientDuplexStream, Metadata } from '@grpc/grpc-js';
 import { Lazy } from '../../../common/async/lazy.js';
 import type { Clock } from '../../../common/time/clock.js';
+import { securityOf, type EtcdCertificates } from './channel-security.js';
 import { EtcdFailure, isRejection, ServerError } from './etcd-failure.js';
 import { loadGrpc, type Method, type GrpcDriver } from './grpc.js';
 import { Member } from './member.js';
@@ -18,13 +19,6 @@ import { RaftTermTracker } from './raft-term-tracker.js';
 export interface Login {
   readonly name: string;
   readonly password: string;
-}
-
-/** PEM-encoded certificates and key. */
-export interface EtcdCertificates {
-  readonly ca?: string | Buffer;
-  readonly cert?: string | Buffer;
-  readonly key?: string | Buffer;
 }
 
 export interface TransportOptions {
@@ -58,16 +52,17 @@ export class EtcdClient {
     { addresses, tls, login, clock }: TransportOptions,
     private readonly listener: ClusterListener | undefined,
   ) {
-    const { credentials } = driver.grpc;
-    const pem = (text?: string | Buffer): Buffer | null => (text === undefined ? null : Buffer.from(text));
-    const security = tls
-      ? credentials.createSsl(pem(tls.ca), pem(tls.key), pem(tls.cert))
-      : credentials.createInsecure();
     this.login = login;
     this.members = addresses.map(
       (address) =>
-        new Member(address, driver, security, clock, addresses.length > 1, this.termTracker, () =>
-          this.interrupt(),
+        new Member(
+          address,
+          driver,
+          securityOf(driver, address, tls),
+          clock,
+          addresses.length > 1,
+          this.termTracker,
+          () => this.interrupt(),
         ),
     );
     // Spreads application instances over the members.

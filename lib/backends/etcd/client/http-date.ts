@@ -3,7 +3,7 @@ import { get as httpGet } from 'node:http';
 import { get as httpsGet } from 'node:https';
 import type { Clock } from '../../../common/time/clock.js';
 import { within } from '../../../common/time/timeouts.js';
-import type { EtcdCertificates } from './etcd-client.js';
+import type { EtcdCertificates } from './channel-security.js';
 
 const TIMEOUT_MS = 2_000;
 

@@ -1,9 +1,10 @@
 /** The gRPC connection to one etcd member, with stall detection. */
 import type { Socket } from 'node:net';
-import type { ChannelCredentials, Client, ClientDuplexStream, Metadata } from '@grpc/grpc-js';
+import type { Client, ClientDuplexStream, Metadata } from '@grpc/grpc-js';
 import type { Clock, Timer } from '../../../common/time/clock.js';
 import { TimeoutQueue, type QueuedTimeout } from '../../../common/time/timeout-queue.js';
 import { setResponseTimer } from '../../../common/time/timeouts.js';
+import type { ChannelSecurity } from './channel-security.js';
 import { closingSocketsOn } from './driver-internals.js';
 import { EtcdFailure } from './etcd-failure.js';
 import type { Method, GrpcDriver } from './grpc.js';
@@ -64,7 +65,7 @@ export class Member {
   constructor(
     readonly address: string,
     private readonly driver: GrpcDriver,
-    private readonly credentials: ChannelCredentials,
+    private readonly security: ChannelSecurity,
     private readonly clock: Clock,
     private readonly hasOthers: boolean,
     private readonly termTracker: RaftTermTracker,
@@ -158,10 +159,13 @@ export class Member {
   private open(): Client {
     if (!this.client) {
       this.sockets = new AbortController();
-      const credentials = closingSocketsOn(this.sockets.signal, this.credentials, (socket) =>
+      const credentials = closingSocketsOn(this.sockets.signal, this.security.credentials, (socket) =>
         this.limitHandshake(socket),
       );
-      this.client = new this.driver.grpc.Client(this.address, credentials, CHANNEL);
+      this.client = new this.driver.grpc.Client(this.address, credentials, {
+        ...CHANNEL,
+        ...this.security.options,
+      });
       this.monitor(this.client);
     }
     return this.client;
