@@ -22,7 +22,8 @@ export interface AnnouncedRelease {
 
 /**
  * The keys whose holder has its result and is about to release them. A caller cannot await that release if it got the
- * result from an Observable, or if a commit or a postponed call keeps the lock, so its next single attempt would find the key busy.
+ * result from an Observable, or if a commit or a postponed call keeps the lock, so its next single attempt would find
+ * the key busy.
  */
 export class AnnouncedReleases {
   private readonly byKey = new Map<string, Set<AnnouncedRelease>>();

@@ -31,7 +31,10 @@ export function boundariesOf(emitter: Emitter): Boundary[] {
   ];
 }
 
-/** The leases through which the emitter's running calls and its boundaries hold the key, except for a request that the caller has joined. */
+/**
+ * The leases through which the emitter's running calls and its boundaries hold the key, except for a request that the
+ * caller has joined.
+ */
 export function leasesOf(emitter: Emitter, service: object, key: string): HeldLease[] {
   const own: readonly Boundary[] = enclosingRequestScopes();
   const retaining = boundariesOf(emitter).filter(

@@ -39,7 +39,10 @@ function describeEmitter(result: AwaitedResult | undefined): Emitter {
   return { scopes, requests: enclosingRequestScopes(), context: callerContext(), result };
 }
 
-/** Listeners can emit further events without end, so the list omits the outer emitters that can neither block nor keep a lock. */
+/**
+ * Listeners can emit further events without end, so the list omits the outer emitters that can neither block nor keep a
+ * lock.
+ */
 function dispatchFrom<T>(emitter: Emitter, dispatch: () => T): T {
   const emitters = [emitter];
   let mayAwait = emitter.result !== undefined;
