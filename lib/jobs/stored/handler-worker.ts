@@ -3,8 +3,6 @@ import { errorMessage } from '../../common/errors/errors.js';
 import { PollLoop } from '../../common/time/poll-loop.js';
 import type { HandlerMethod } from '../job-handler.decorator.js';
 import { HEARTBEAT_MS } from '../records/membership.js';
-import type { StoredRun } from '../records/state/job-data.js';
-import { REPLACED } from '../records/state/run-reasons.js';
 import { isCrashLooping } from '../rules/crash-rule.js';
 import { BacklogMonitor } from './backlog-monitor.js';
 import { dropLateTicks, endCrashedRuns, skipOverlappingTicks, startNextRun } from './due-step.js';
@@ -177,29 +175,27 @@ export class HandlerWorker {
     nowMs: number,
     onTaken: () => void,
   ): Promise<void> {
-    const { membership } = this.host;
+    const { jobs, membership } = this.host;
     const { replica } = membership;
     job.dropReplacedRetries(nowMs);
     const failures = [...endCrashedRuns(job, nowMs, membership), ...dropLateTicks(job, nowMs, replica)];
-    const record = this.unnoticedRun(job, nowMs) ?? startNextRun(job, nowMs, replica);
-    const row = job.toRow(nowMs);
-    if (!(await commitStep(this.host, { before, job, row, failures })) || !record) return;
-    const running = this.runs.run(this.handler, job, record, { row, nowMs });
-    onTaken();
-    await running;
-  }
-
-  /**
-   * Returns an open run that the row assigns to this instance, but that is not running here. That happens if the write
-   * that started it was resent after the row had changed again, so that it seemed to have failed. If the job has been
-   * replaced since, the run is ended as skipped instead.
-   */
-  private unnoticedRun(job: StoredJob, nowMs: number): StoredRun | undefined {
-    const { replica } = this.host.membership;
-    const run = job.openRuns.find((open) => open.replica === replica && !this.runs.has(open));
-    if (!run || !job.isReplaced(run)) return run;
-    job.apply(nowMs, { type: 'end', id: run.id, replica, outcome: 'skipped', ...REPLACED });
-    return undefined;
+    // A run of this instance is open again if the server has lost the write of its end.
+    const reopened = job.openRuns.find((open) => open.replica === replica && !this.runs.has(open));
+    const record = reopened ?? startNextRun(job, nowMs, replica);
+    // Only a new record shows by its presence that this write was applied.
+    const started = record && !reopened && !this.runs.has(record) ? record : undefined;
+    const written = job.toRow(nowMs);
+    if (started) this.runs.reserve(started);
+    try {
+      const row = await commitStep(this.host, { before, job, row: written, failures, started });
+      if (!row || !record) return;
+      const changed = row !== written || reopened ? jobs.client.jobOf(row) : undefined;
+      const running = this.runs.run(this.handler, job, record, { row, nowMs }, changed);
+      onTaken();
+      await running;
+    } finally {
+      if (started) this.runs.unreserve(started);
+    }
   }
 }
 

@@ -1,4 +1,5 @@
 import type { StoredRun } from '../records/state/job-data.js';
+import type { RowSnapshot } from './schedule-client.js';
 import type { ScheduleRow } from './schedule-store.js';
 import type { StoredJob } from './stored-job.js';
 import type { WorkerHost } from './worker-host.js';
@@ -10,26 +11,34 @@ export interface RowStep {
   readonly row: ScheduleRow;
   /** The records that the step has created, with this instance as `foundBy`. */
   readonly failures: readonly StoredRun[];
+  /** The record that it has created for a run on this instance. */
+  readonly started?: StoredRun | undefined;
 }
 
 /**
  * Writes a step, and reports its failures if it was applied. A conflict does not rule that out: the response may have
- * been lost, and the row changed again before the write was resent.
+ * been lost, and the row changed again before the write was resent. The records in the current row then decide.
  *
- * @returns false if the row has changed meanwhile
+ * @returns the latest known row if the step was applied; undefined if it was not, or if its run has ended since
  */
-export async function commitStep(
-  host: WorkerHost,
-  { before, job, row, failures }: RowStep,
-): Promise<boolean> {
+export async function commitStep(host: WorkerHost, step: RowStep): Promise<ScheduleRow | undefined> {
   const { jobs, context, reportFailure } = host;
-  const isWritten = await jobs.client.replace(job.name, before, row, context.shutdown.closing);
-  const current = isWritten || failures.length === 0 ? undefined : (await jobs.client.read(job.name)).row;
-  const history = current && jobs.client.jobOf(current).history;
-  for (const run of failures) {
-    const stored = history?.run(run.id);
-    if (isWritten || (stored && stored.foundBy === run.foundBy && stored.endedMs === run.endedMs))
-      reportFailure(job, run);
+  const { before, job, row, failures, started } = step;
+  const until = context.shutdown.closing;
+  if (await jobs.client.replace(job.name, before, row, until)) {
+    for (const run of failures) reportFailure(job, run);
+    return row;
   }
-  return isWritten;
+  if (failures.length === 0 && !started) return undefined;
+  // an update without a change is a read that outlasts an outage
+  const read = (snapshot: RowSnapshot) => ({ row: undefined, value: snapshot.row });
+  const { value: current } = await jobs.client.update(job.name, read, { until });
+  const latest = current && jobs.client.jobOf(current);
+  for (const run of failures) {
+    const stored = latest?.history.run(run.id);
+    if (stored && stored.foundBy === run.foundBy && stored.endedMs === run.endedMs) reportFailure(job, run);
+  }
+  const isStarted = ({ id, replica, beganMs }: StoredRun): boolean =>
+    id === started?.id && replica === started.replica && beganMs === started.beganMs;
+  return latest?.openRuns.some(isStarted) ? current : undefined;
 }

@@ -1,12 +1,13 @@
 import type { Timer } from '../../common/time/clock.js';
 import { errorMessage, LockError } from '../../common/errors/errors.js';
+import { retry } from '../../common/time/retry.js';
 import { settledWithin } from '../../common/time/timeouts.js';
 import type { RunnableJob } from '../definitions/job-definition.js';
 import type { HandlerMethod, JobContext } from '../job-handler.decorator.js';
 import { hasNextAttempt } from '../records/dropped-retries.js';
 import { storedEndingOf, type RunAlert, type RunEnding, type RunSink } from '../records/run-journal.js';
 import type { StoredRun } from '../records/state/job-data.js';
-import { reasonOf } from '../records/state/run-reasons.js';
+import { explainCancelled, reasonOf, REPLACED, type Explanation } from '../records/state/run-reasons.js';
 import {
   BLOCKED_BY_GUARD,
   completesSkipStreak,
@@ -19,6 +20,8 @@ import { currentRunScope, type RunScope } from '../run-scope.js';
 import type { RowSnapshot, UpdateOptions } from './schedule-client.js';
 import type { StoredJob } from './stored-job.js';
 import type { WorkerHost } from './worker-host.js';
+
+const CONFLICT_BACKOFF = { initialMs: 100, maxMs: 3_000 };
 
 interface LocalRun {
   readonly record: StoredRun;
@@ -36,21 +39,47 @@ interface LocalRun {
 export class StoredRuns {
   /** By {@link keyOf}, until the end is written. */
   private readonly local = new Map<string, LocalRun>();
+  /** By {@link keyOf}, from before the write that starts them. */
+  private readonly reserved = new Set<string>();
   private readonly writes = new Set<Promise<void>>();
 
   constructor(private readonly host: WorkerHost) {}
 
   has(record: StoredRun): boolean {
-    return this.local.has(keyOf(record));
+    return this.local.has(keyOf(record)) || this.reserved.has(keyOf(record));
   }
 
-  /** @param known the row with the run's start */
-  async run(handler: HandlerMethod, job: StoredJob, record: StoredRun, known: RowSnapshot): Promise<void> {
+  /** Keeps the worker of another handler from starting the run too, if the job is moved to it meanwhile. */
+  reserve(record: StoredRun): void {
+    this.reserved.add(keyOf(record));
+  }
+
+  unreserve(record: StoredRun): void {
+    this.reserved.delete(keyOf(record));
+  }
+
+  /**
+   * @param job as it was when the run was recorded
+   * @param known the latest known row, which has that record
+   * @param changed the job of that row, if others may have changed it since
+   */
+  async run(
+    handler: HandlerMethod,
+    job: StoredJob,
+    record: StoredRun,
+    known: RowSnapshot,
+    changed?: StoredJob,
+  ): Promise<void> {
     const { name, plan } = job;
     const { policy, data } = job.definition;
     this.host.patterns.check(name, plan.pattern, true);
-    const run: LocalRun = { record, asStarted: job, latest: job };
+    const run: LocalRun = { record, asStarted: job, latest: changed ?? job };
     this.local.set(keyOf(record), run);
+    const obstacle = changed && obstacleOf(changed, record);
+    if (obstacle)
+      return this.track(
+        this.writeEnd(run, { outcome: 'skipped', ...obstacle, needsReport: false }, [], known),
+      );
     const sink: RunSink<RunnableJob> = {
       isRecorded: true,
       end: (_job, _started, ending, lines) => {
@@ -170,7 +199,7 @@ export class StoredRuns {
     let { retryInMs } = ending;
     try {
       const options = { known: { ...known, nowMs: endedMs }, until: context.shutdown.drained };
-      const job = await this.change(run, options, (current, { cancelledBy }) => {
+      const edit = (current: StoredJob, { cancelledBy }: StoredRun): boolean => {
         // the cancellation may not have reached the run
         if (cancelledBy !== undefined) retryInMs = undefined;
         if (run.isOverrun) current.apply(endedMs, { type: 'overrun', id });
@@ -184,7 +213,15 @@ export class StoredRuns {
         if (lines.length > 0 || stack !== undefined)
           current.addOutput({ type: 'output', id, lines, ...(stack !== undefined && { stack }) });
         return true;
-      });
+      };
+      // An update gives up after many conflicts, but the record would stay `running` for as long as this instance lives.
+      const policy = {
+        clock: context.clock,
+        backoff: CONFLICT_BACKOFF,
+        budgetMs: Infinity,
+        signal: options.until,
+      };
+      const job = await retry(policy, () => this.change(run, options, edit));
       this.local.delete(keyOf(record));
       // the job was removed, or given another time, during the run
       if (!hasNextAttempt(job?.history, record)) retryInMs = undefined;
@@ -223,6 +260,13 @@ export class StoredRuns {
     const tracked = write.finally(() => this.writes.delete(tracked));
     this.writes.add(tracked);
   }
+}
+
+/** Returns why a recorded run must not start: it was cancelled or replaced before its instance learned of the record. */
+function obstacleOf(job: StoredJob, record: StoredRun): Explanation | undefined {
+  const { cancelledBy } = job.history.run(record.id) ?? record;
+  if (cancelledBy !== undefined) return explainCancelled(cancelledBy);
+  return job.isReplaced(record) ? REPLACED : undefined;
 }
 
 /** A job that is removed and created again can reuse the id of a run that is still in progress. */

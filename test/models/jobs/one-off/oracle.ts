@@ -54,6 +54,19 @@ export function* slotViolationsOf({ executions }: Observations): Generator<strin
   }
 }
 
+/** @param instance one that has been able to reach the server for long enough to resend its writes */
+export function* phantomViolationsOf(
+  records: readonly JobRecord[],
+  instance: string,
+  { executions }: Observations,
+): Generator<string> {
+  for (const { id, job, tick, outcome, replica } of records) {
+    const hasCode = executions.some((run) => run.id === id && run.ending === 'running');
+    if (outcome === 'running' && replica.startsWith(`${instance}~`) && !hasCode)
+      yield `${job}@${timeOf(tick.getTime())} was recorded as running without code`;
+  }
+}
+
 function* checkRun(
   { options, pauses, removals }: OneOffJob,
   version: Version,

@@ -7,17 +7,26 @@ import { Cluster, type Instance } from '../cluster.js';
 import { Observations, type SimulationResult } from '../observations.js';
 import { AT_MOST_MS, DAY_START_MS, type JobOptions } from '../plan.js';
 import { Workload } from '../workload.js';
-import { CONCURRENCY, oneOffViolationsOf, slotViolationsOf, type OneOffJob } from './oracle.js';
+import {
+  CONCURRENCY,
+  oneOffViolationsOf,
+  phantomViolationsOf,
+  slotViolationsOf,
+  type OneOffJob,
+} from './oracle.js';
 
 const EVENTS = [
   ...(['move', 'move', 'move', 'move', 'changeData', 'repeat', 'togglePause', 'togglePause'] as const),
-  ...(['remove', 'holdLock', 'deploy', 'exit', 'crash', 'outage'] as const),
+  ...(['remove', 'holdLock', 'deploy', 'exit', 'crash', 'outage', 'loseStart'] as const),
 ] as const;
 const EVENTS_PER_SEED = 40;
 /** Only a job's last version must run, so there are several jobs. */
 const JOB_COUNT = 6;
 /** In the past, during a run or a backoff, and well after both. */
 const DELAYS_MS = [-5_000, 0, 1_000, 3_000, 30_000] as const;
+const LATENCY_MS = 100;
+/** A write is resent after at most 3 s. */
+const RESEND_MS = 5_000;
 const DRAIN_MS = 150_000;
 const handler = 'work';
 /** A recurring job of the same handler, whose every run hangs. */
@@ -35,6 +44,7 @@ class Simulation implements Record<(typeof EVENTS)[number], (job: OneOffJob) => 
   private readonly seen = new Observations();
   private readonly random: Random;
   private readonly workload: Workload;
+  private readonly phantoms: string[] = [];
   private live: Instance[] = [];
   private started = 0;
   private lastData = 0;
@@ -71,6 +81,7 @@ class Simulation implements Record<(typeof EVENTS)[number], (job: OneOffJob) => 
     const violations = [
       ...jobs.flatMap((one) => [...oneOffViolationsOf(one, seen)]),
       ...slotViolationsOf(seen),
+      ...this.phantoms,
     ];
     return { violations, trace: [...seen.trace] };
   }
@@ -152,7 +163,30 @@ class Simulation implements Record<(typeof EVENTS)[number], (job: OneOffJob) => 
   }
 
   async outage(): Promise<void> {
-    const instance = this.pick(this.live);
+    await this.partition(this.pick(this.live));
+  }
+
+  /** Loses the response to the start of a job. The other instances rewrite its row during the partition that follows. */
+  async loseStart(job: OneOffJob): Promise<void> {
+    const { live } = this;
+    const instance = this.pick(live);
+    await this.replace(job, Date.now() + 1_000);
+    await this.pass(999);
+    // Its poll and its write each take one request, or two on a document server. The others come too late.
+    const lostMs = Date.now() + this.random.pick([1.5, 1.5, 2.5]) * LATENCY_MS;
+    for (const { network } of live)
+      network.conditions = (message) => (message === 'request' ? 6 * LATENCY_MS : 0);
+    instance.network.conditions = (message) =>
+      message === 'request' ? LATENCY_MS : Date.now() > lostMs ? 'lost' : 0;
+    await this.pass(5 * LATENCY_MS);
+    for (const { network } of live) network.conditions = undefined;
+    await this.partition(instance);
+    await this.pass(RESEND_MS);
+    const records = await this.cluster.finish(this.console.jobs.runs(job.name));
+    this.phantoms.push(...phantomViolationsOf(records, instance.name, this.seen));
+  }
+
+  private async partition(instance: Instance): Promise<void> {
     const ms = this.random.integer(500, 25_000);
     this.seen.note(`partition of ${instance.name} for ${ms} ms`);
     this.seen.disturbances.push({
