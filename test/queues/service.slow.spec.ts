@@ -4,6 +4,7 @@ import { context, SpanStatusCode, trace } from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
 import { TracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace';
+import { JobService } from 'nestjs-interlock';
 import { instrumentLocks } from 'nestjs-interlock/opentelemetry';
 import { Consumes, QueueFullError, QueueModule, type Message } from 'nestjs-interlock/queues';
 import { SignalService } from 'nestjs-interlock/signals';
@@ -242,30 +243,46 @@ describe('payloads', () => {
     ['an invalid Date', new Date(NaN)],
     ['a URLSearchParams', new URLSearchParams('a=1')],
     ['a Money', new Money()],
-  ])('refuse %s as a whole, and warn once about it in a property', async (kind, value) => {
-    const { app, queues } = await apps.start([], {
-      queues: { queues: { strict: { strictPayloads: true } } },
-    });
-    await expect(queues.push('q', value)).rejects.toThrow(kind);
-    await expect(app.get(SignalService).broadcast('s', value)).rejects.toThrow(kind);
-    const data = { items: [{ value }, { value }] };
-    await queues.pushAll('q', [{ data }, { data }]);
-    expect(apps.warnings).toEqual([expect.stringContaining(`"data.items[].value" is ${kind}`)]);
-    await expect(queues.push('strict', data)).rejects.toThrow(`"data.items[].value" is ${kind}`);
+  ])('refuse %s, as a whole or in a property', async (kind, value) => {
+    const { app, queues } = await apps.start();
+    const data = { items: [{ value: 1 }, { value }] };
+    const senders = [
+      (one: unknown) => queues.push('q', one),
+      (one: unknown) => queues.pushAll('q', [{ data: 1 }, { data: one }]),
+      (one: unknown) => app.get(SignalService).broadcast('s', one),
+      (one: unknown) => app.get(JobService).schedule('j', { handler: 'h', every: '1h', data: one }),
+    ];
+    for (const send of senders) {
+      await expect(send(value)).rejects.toThrow(kind);
+      await expect(send(data)).rejects.toThrow(`"data.items[1].value" is ${kind}`);
+      await expect(send({ toJSON: () => data })).rejects.toThrow(`"data.items[1].value" is ${kind}`);
+    }
+    expect(await queues.take('q')).toBeUndefined();
   });
 
-  it('warn once about hidden content in a signal', async () => {
-    const { app } = await apps.start();
-    for (const id of [1, 2]) await app.get(SignalService).broadcast(`s.${id}`, { price: new Money() });
-    expect(apps.warnings).toEqual([expect.stringContaining('"data.price" is a Money')]);
+  it('may lose content in a queue without strictPayloads', async () => {
+    const { queues } = await apps.start([], { queues: { queues: { lax: { strictPayloads: false } } } });
+    await queues.push('lax', { tags: new Set([1]) });
+    expect(apps.warnings).toEqual([]);
   });
 
-  it('accept dates, DTOs, toJSON and undefined properties in strict mode', async () => {
+  it('accept dates, DTOs, toJSON and undefined properties', async () => {
+    class Dto {
+      readonly id = 1;
+      readonly note: string | undefined;
+      get label(): string {
+        return `#${this.id}`;
+      }
+    }
     class Empty {}
-    const { queues } = await apps.start([], { queues: { strictPayloads: true } });
+    const { app, queues } = await apps.start();
     const set = Object.assign(new Set([1]), { toJSON: () => [1] });
-    for (const data of [{}, null, new Empty(), new Date(), set, { a: undefined }])
+    const converted = [set, new URL('https://example.com'), { a: { toJSON: () => undefined } }];
+    for (const data of [{}, null, new Empty(), new Dto(), new Date(), { a: undefined }, ...converted]) {
       await queues.push('q', data);
+      await app.get(SignalService).broadcast('s', data);
+      await app.get(JobService).schedule('j', { handler: 'h', every: '1h', data });
+    }
     expect(apps.warnings).toEqual([]);
     expect(() => QueueModule.forRoot({ strictPayloads: 1 as never })).toThrow('strictPayloads is 1');
   });

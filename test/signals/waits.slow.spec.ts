@@ -163,15 +163,15 @@ describe('validation', () => {
   const loop: { self?: unknown } = {};
   loop.self = loop;
   it.each<[string, unknown, string]>([
-    ['a function', { f: () => 1 }, '"f" is function f'],
-    ['undefined in a list', [undefined], '"0" is undefined'],
-    ['NaN', { price: NaN }, '"price" is NaN'],
-    ['a bigint', 5n, 'it is 5n'],
-    ['a Map', { all: new Map() }, '"all" is a Map'],
-    ['an error, of which JSON keeps nothing', { error: new Error('x') }, '"error" is an Error'],
-    ['what nobody has awaited', Promise.resolve(1), 'it is a Promise'],
-    ['bytes', { file: Buffer.from('x') }, '"file" is a Buffer'],
-    ['a date that is none', [new Date(NaN)], '"0" is an invalid Date'],
+    ['a function', { f: () => 1 }, '"data.f" is function f'],
+    ['undefined in a list', [undefined], '"data[0]" is undefined'],
+    ['NaN', { price: NaN }, '"data.price" is NaN'],
+    ['a bigint', 5n, '"data" is 5n'],
+    ['a Map', { all: new Map() }, '"data.all" is a Map'],
+    ['an error, of which JSON keeps nothing', { error: new Error('x') }, '"data.error" is an Error'],
+    ['what nobody has awaited', Promise.resolve(1), '"data" is a Promise'],
+    ['bytes', { file: Buffer.from('x') }, '"data.file" is a Buffer'],
+    ['a date that is none', [new Date(NaN)], '"data[0]" is an invalid Date'],
     ['a circle', loop, 'circular structure'],
     ['more than 64 KiB', 'é'.repeat(40_000), 'it is 80002 bytes of JSON, over the limit of 65536'],
   ])('rejects %s as data', async (_what, data, why) => {

@@ -1,5 +1,5 @@
 /** Validates, traces and reports the pushes of a service. */
-import { PayloadChecker } from '../../common/json/payload-checker.js';
+import { assertLossless } from '../../common/json/lossless-json.js';
 import { inputWarningsOf } from '../../core/input/input-warnings.js';
 import { assertKnownKeys } from '../../common/input/option-checks.js';
 import { optionNames } from '../../common/input/option-names.js';
@@ -24,7 +24,6 @@ const PUSH_ALL = optionNames<PushAllOptions>({ transaction: true });
 const MAX_ATOMIC_PUSH = 1_000;
 
 export class MessageProducer {
-  private readonly payloads = new PayloadChecker((message) => this.lockContext.log.warn(message));
   private pushed = 0;
 
   constructor(
@@ -56,7 +55,8 @@ export class MessageProducer {
     const warnings = inputWarningsOf(this.lockContext);
     checkPush(warnings, rules.name, options);
     checkExpiry(warnings, rules.name, message);
-    this.payloads.check(`a message for the queue ${rules.name}`, data, message.data, rules.strictPayloads);
+    if (rules.strictPayloads)
+      assertLossless(data, `The message for the queue ${rules.name} cannot be pushed`);
     return message;
   }
 

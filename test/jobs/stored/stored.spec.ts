@@ -115,7 +115,7 @@ describe('a stored job', () => {
     [{ cron: undefined, timeZone: undefined, at: '2026-02-30T00:00Z' }, /^at of a is/],
     [{ cron: undefined, timeZone: undefined, at: '2026-06-01 09:00' }, /^at of a is/],
     [{ cron: undefined, timeZone: undefined, at: 1_780_000_000 }, /Unix milliseconds/],
-    [{ data: { tags: new Set() } }, /"tags" is a Set/],
+    [{ data: { tags: new Set() } }, /"data.tags" is a Set/],
     [{ data: 'x'.repeat(20_000) }, /over the limit of 16384/],
     [{ handler: 'two words' }, /^handler of a is/],
     [{ payload: 1 }, /payload/],
