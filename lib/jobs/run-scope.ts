@@ -4,6 +4,7 @@ import { detached } from '../core/context/scope-storage.js';
 import { isAbortOf } from '../common/async/abort.js';
 import { LockError, show } from '../common/errors/errors.js';
 import { truncate } from '../common/errors/describe-error.js';
+import { maskPasswords } from '../common/errors/redact.js';
 import type { JobCause, RunRequest } from './definitions/run-request.js';
 import { latestLines, MAX_LINE_LENGTH, type LogLine } from './run-log.js';
 import { wallNowMs } from './wall-clock.js';
@@ -118,7 +119,10 @@ export class RunScope implements StopListener {
   }
 
   private log(message: unknown): void {
-    const text = truncate(typeof message === 'string' ? message : show(message), MAX_LINE_LENGTH);
+    const text = truncate(
+      typeof message === 'string' ? maskPasswords(message) : show(message),
+      MAX_LINE_LENGTH,
+    );
     this.lines = latestLines([...this.lines, [this.lineCount++, wallNowMs(), text]]);
   }
 }

@@ -257,7 +257,7 @@ describe('payloads', () => {
       await expect(send(data)).rejects.toThrow(`"data.items[1].value" is ${kind}`);
       await expect(send({ toJSON: () => data })).rejects.toThrow(`"data.items[1].value" is ${kind}`);
     }
-    expect(await queues.take('q')).toBeUndefined();
+    expect(await queues.take('q')).toBeNull();
   });
 
   it('may lose content in a queue without strictPayloads', async () => {
@@ -327,6 +327,20 @@ describe('dead letters', () => {
       'because its consumer crashed or exceeded the visibility timeout in its only attempt',
       'because its ttl ended before a consumer received it',
     ]);
+  });
+
+  it('keep no password of a URL in their error or reason', async () => {
+    const { queues } = await apps.start([], { queues: { maxDeliveries: 1 } });
+    const text = 'Cannot reach https://shop:hunter2@example.com';
+    await queues.pushAll(
+      'q',
+      range(3).map((data) => ({ data })),
+    );
+    await (await queues.take('q'))?.nack({ error: new Error(text) });
+    await (await queues.take('q'))?.nack({ error: text });
+    await (await queues.take('q'))?.reject(text);
+    const shown = JSON.stringify([await queues.listDead('q'), apps.warnings]);
+    expect(shown.match(/shop:[^@]*@/g)).toEqual(range(6).map(() => 'shop:***@'));
   });
 
   it('can be listed, retried and deleted one by one', async () => {

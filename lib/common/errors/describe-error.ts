@@ -1,5 +1,6 @@
 import { abridge } from './abridge.js';
 import { show } from './errors.js';
+import { maskPasswords } from './redact.js';
 
 const MAX_MESSAGE_LENGTH = 500;
 const MAX_STACK_LENGTH = 1_500;
@@ -27,11 +28,16 @@ export function describeForStorage(thrown: unknown): ErrorDescription {
 }
 
 export function abridgeForStorage(message: string): string {
-  return abridge(message, MAX_MESSAGE_LENGTH);
+  return abridge(maskPasswords(message), MAX_MESSAGE_LENGTH);
+}
+
+/** Removes the passwords of URLs and the values of a statement from the text of an error. */
+export function withoutSecrets(text: string): string {
+  return maskPasswords(withoutParameters(text));
 }
 
 /** For a copy of Drizzle's message without its error. Nothing shows where the values end, so all the rest is removed. */
-export function withoutParameters(text: string): string {
+function withoutParameters(text: string): string {
   const queryAt = text.indexOf('Failed query: ');
   const parametersAt = queryAt < 0 ? -1 : text.indexOf(PARAMETERS, queryAt);
   return parametersAt < 0 ? text : `${text.slice(0, parametersAt)} (parameters and any later text omitted)`;
@@ -82,14 +88,14 @@ function stackOf(value: unknown, redact: (message: string) => string): string {
   );
   // The stack has another message if it was copied from an error, or if `message` has been changed since.
   const framesAt = stack.search(/\n {4}at |$/);
-  return redact(stack.slice(0, framesAt)) + stack.slice(framesAt);
+  return redact(stack.slice(0, framesAt)) + maskPasswords(stack.slice(framesAt));
 }
 
-/** Returns a function that removes a statement's values from a message of the chain. They may be secrets. */
+/** Returns a function that removes the secrets from a message of the chain, which knows its statements' values. */
 function redactorOf(chain: readonly unknown[]): (message: string) => string {
   // longest first, because one list may be the beginning of another
   const lists = chain.flatMap(parametersOf).toSorted((one, other) => other.length - one.length);
-  return (message) => withoutParameters(lists.reduce((rest, list) => rest.replaceAll(list, ''), message));
+  return (message) => withoutSecrets(lists.reduce((rest, list) => rest.replaceAll(list, ''), message));
 }
 
 /** The text with which Drizzle appends a statement's values to its message. Wrappers repeat it. */

@@ -1,6 +1,6 @@
 /** A received queue message and the methods that settle it. */
 import { abridge } from '../../common/errors/abridge.js';
-import { describeForStorage, withoutParameters } from '../../common/errors/describe-error.js';
+import { describeForStorage, withoutSecrets } from '../../common/errors/describe-error.js';
 import { durationMs, type Duration } from '../../common/input/duration.js';
 import { LockConfigurationError, LockUnavailableError, show } from '../../common/errors/errors.js';
 import { readOptions } from '../../common/input/option-checks.js';
@@ -220,5 +220,5 @@ function describe(error: unknown): string {
 
 /** Also replaces lone surrogates, which cannot be sent. */
 function shorten(text: string, length: number): string {
-  return Buffer.from(abridge(withoutParameters(text), length)).toString();
+  return Buffer.from(abridge(withoutSecrets(text), length)).toString();
 }
