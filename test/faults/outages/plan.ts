@@ -16,15 +16,29 @@ export const SERVER_NAMES = [
 
 export type ServerName = (typeof SERVER_NAMES)[number];
 
+/** The servers of `crashes`. */
+export const CRASH_SERVER_NAMES = ['redis', 'postgres', 'mariadb'] as const satisfies ServerName[];
+
+export type CrashServerName = (typeof CRASH_SERVER_NAMES)[number];
+
+/** `cuts` disturbs the network of many instances in one process; `crashes` also a few processes and their server. */
+export const FAULT_KINDS = ['cuts', 'crashes'] as const;
+
 /** The parameters of one run. The seed fixes the choices of every loop, but not the timing. */
-export interface RunPlan {
-  readonly server: ServerName;
+export type RunPlan = RunSettings &
+  (
+    | { readonly faults: 'cuts'; readonly server: ServerName }
+    | { readonly faults: 'crashes'; readonly server: CrashServerName }
+  );
+
+interface RunSettings {
   readonly seed: number;
-  /** How long the network is cut. The final checks follow. */
+  /** How long faults occur. The final checks follow. */
   readonly seconds: number;
+  /** The number of instances of `cuts`. */
   readonly victims: number;
 }
 
-export function commandOf({ server, seed, seconds, victims }: RunPlan): string {
-  return `npm run outages -- --servers ${server} --seed ${seed} --seconds ${seconds} --victims ${victims}`;
+export function commandOf({ server, faults, seed, seconds, victims }: RunPlan): string {
+  return `npm run outages -- --servers ${server} --faults ${faults} --seed ${seed} --seconds ${seconds} --victims ${victims}`;
 }

@@ -10,6 +10,9 @@ const TIME_LIMITS = [
   'never-free',
   'no-leader',
   'tick-unreported',
+  'job-unreported',
+  'phantom-run',
+  'false-skip',
   'message-undelivered',
 ] as const;
 
@@ -26,6 +29,8 @@ export type ViolationKind =
   | 'once-skipped'
   | 'two-leaders'
   | 'tick-repeated'
+  | 'false-miss'
+  | 'job-repeated'
   | 'two-consumers'
   | 'message-repeated'
   | 'message-duplicated'
@@ -40,8 +45,18 @@ export interface Violation {
   readonly untilMs?: number | undefined;
 }
 
-/** `grants` and `onceRuns` count only those of victims. */
-const NO_COUNTS = { cuts: 0, grants: 0, probes: 0, onceRuns: 0, terms: 0, ticks: 0, messages: 0, losses: 0 };
+/** `grants` and `onceRuns` count only those of victims. With `crashes`, `cuts` are all faults, and `probes` are reads. */
+const NO_COUNTS = {
+  cuts: 0,
+  grants: 0,
+  probes: 0,
+  onceRuns: 0,
+  terms: 0,
+  ticks: 0,
+  storedRuns: 0,
+  messages: 0,
+  losses: 0,
+};
 
 export interface Summary {
   readonly verdict: 'passed' | 'failed' | 'void';

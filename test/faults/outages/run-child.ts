@@ -4,6 +4,8 @@
  */
 import 'reflect-metadata';
 import { ServerStartError } from '../../support/servers/server-start-error.js';
+import { CrashRun } from './crashes/crash-run.js';
+import { CRASH_SERVERS } from './crashes/servers.js';
 import { DEPLOYMENTS } from './deployments.js';
 import type { RunPlan } from './plan.js';
 import { Report } from './report.js';
@@ -16,12 +18,21 @@ const report = new Report(
   () => performance.now(),
   (text) => isExiting || console.log(text),
 );
-const starting = DEPLOYMENTS[plan.server]();
+const starting = start();
+
+async function start(): Promise<{ servers: { stop(): Promise<void> }; run: { execute(): Promise<void> } }> {
+  if (plan.faults === 'cuts') {
+    const servers = await DEPLOYMENTS[plan.server]();
+    return { servers, run: new OutageRun(plan, servers, report) };
+  }
+  const servers = await CRASH_SERVERS[plan.server].start();
+  return { servers, run: new CrashRun(plan, servers, CRASH_SERVERS[plan.server].client, report) };
+}
 
 async function exit(code: number, lastLine = ''): Promise<void> {
   if (isExiting) return;
   isExiting = true;
-  await (await starting.catch(() => undefined))?.stop();
+  await (await starting.catch(() => undefined))?.servers.stop();
   process.stdout.write(lastLine && `${lastLine}\n`, () => process.exit(code));
 }
 
@@ -35,7 +46,7 @@ process.stdout.on('error', () => exit(1));
 process.on('uncaughtException', (error, origin) => report.violate('uncaught-error', origin, stackOf(error)));
 
 try {
-  await new OutageRun(plan, await starting, report).execute();
+  await (await starting).run.execute();
 } catch (error) {
   // Without its servers the run has no cuts, so it is void.
   if (error instanceof ServerStartError) console.log(error.message);

@@ -9,10 +9,10 @@ import type { RunPlan } from './plan.js';
 import type { Report } from './report.js';
 import { RunContext } from './run-context.js';
 import { ElectionWorkload } from './workloads/elections.js';
+import { JobWorkload } from './workloads/jobs.js';
 import { LockWorkload } from './workloads/locks.js';
 import { MessageWorkload } from './workloads/messages.js';
 import { OnceWorkload } from './workloads/once.js';
-import { TickWorkload } from './workloads/ticks.js';
 import type { Workload } from './workloads/workload.js';
 
 /** The victims begin one after another, because a burst on cold code and cold servers makes the rival time out. */
@@ -37,7 +37,7 @@ export class OutageRun {
       new LockWorkload(context),
       new OnceWorkload(context),
       new ElectionWorkload(context),
-      new TickWorkload(context),
+      new JobWorkload(context),
       ...(context.features.hasQueues ? [new MessageWorkload(context, plan.victims)] : []),
     ];
   }
@@ -52,6 +52,8 @@ export class OutageRun {
     for (const instance of [rival, ...victims]) {
       instance.locks.events$.subscribe((event) => this.onEvent(instance, event));
     }
+
+    for (const victim of victims) for (const workload of workloads) await workload.prepare?.(victim);
 
     context.deadlines.start();
     setInterval(() => {

@@ -39,7 +39,7 @@ export type TrafficStep = 'opened' | 'request' | 'reply' | 'replied';
  */
 export class OutageProxy extends TcpProxy {
   /** May begin a cut, which then applies to the data of that step. */
-  onTraffic: ((step: TrafficStep, connection: object) => void) | undefined;
+  onTraffic: ((step: TrafficStep, connection: object, request?: Buffer) => void) | undefined;
   /** Edits the server's bytes in place. */
   editReply: ((chunk: Buffer) => void) | undefined;
   private readonly links = new Set<Link>();
@@ -72,7 +72,7 @@ export class OutageProxy extends TcpProxy {
     this.links.add(link);
     client.on('data', (chunk: Buffer) => {
       link.requests.add(chunk);
-      this.onTraffic?.('request', link);
+      this.onTraffic?.('request', link, chunk);
       link.requests.flush();
     });
     server.on('data', (chunk: Buffer) => {

@@ -1,14 +1,17 @@
 /** Each check must fail on a planted history, and stay silent on the healthy one that is closest to it. */
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import type { LockEvent, LossReason } from 'nestjs-interlock';
+import { TICK_MS, type JobEvent } from '../jobs/job-event.js';
 import { Report } from '../report.js';
 import { DeadlineOracle, INSPECTION_INTERVAL_MS } from './deadline-oracle.js';
+import { HoldOracle } from './hold-oracle.js';
 import { LeaderOracle } from './leader-oracle.js';
 import { LockOracle, type Hold } from './lock-oracle.js';
 import { LossOracle } from './loss-oracle.js';
 import { MessageOracle, type Payload } from './message-oracle.js';
 import { OnceOracle } from './once-oracle.js';
-import { TICK_MS, TickOracle } from './tick-oracle.js';
+import { RESEND_MS, StoredJobOracle } from './stored-job-oracle.js';
+import { TickOracle } from './tick-oracle.js';
 
 const KEY = 'v0/a';
 const TTL_MS = 30_000;
@@ -217,13 +220,30 @@ describe('TickOracle', () => {
     [2, true],
   ])('judges a report of %d of two missed ticks', (count, expected) => {
     const oracle = oracleAfter([0], [2], [4]);
-    oracle.fail(3 * TICK_MS, count, 'missed');
+    oracle.fail({ tickMs: 3 * TICK_MS, count, outcome: 'missed', recordedMs: 0 });
     expect(isComplete(oracle, 4)).toBe(expected);
+  });
+
+  it.each([
+    ['after its record was seen', 'missed', 1_001, ['false-miss']],
+    ['before it ran late', 'missed', 999, []],
+    ['for its crash', 'died', 1_001, []],
+  ] as const)('judges a tick that ran and is reported %s', (_, outcome, recordedMs, expected) => {
+    const oracle = oracleAfter([0]);
+    oracle.read({ tick: new Date(0), outcome: 'running' }, 1_000);
+    oracle.fail({ tickMs: 0, count: 1, outcome, recordedMs });
+    expect(violations()).toEqual(expected);
+  });
+
+  it('counts a record that every read of the history shows only once', () => {
+    const oracle = oracleAfter([0], [4]);
+    for (let reads = 0; reads < 2; reads++) oracle.accept(3 * TICK_MS, 2);
+    expect(isComplete(oracle, 4)).toBe(false);
   });
 
   it('accepts a tick that the history lists as superseded', () => {
     const oracle = oracleAfter([0, 1n], [2, 1n]);
-    oracle.read({ tick: new Date(TICK_MS), outcome: 'skipped', reason: 'superseded' });
+    oracle.read({ tick: new Date(TICK_MS), outcome: 'skipped', reason: 'superseded' }, 0);
     expect(isComplete(oracle, 2)).toBe(true);
   });
 
@@ -242,6 +262,88 @@ describe('TickOracle', () => {
     expect(isComplete(oracleAfter([0, 1n], [3, 2n]), 3)).toBe(true);
     expect(isComplete(oracleAfter([0, 1n], [3, 1n]), 3)).toBe(false);
     expect(isComplete(oracleAfter([0, 1n], [20, 2n]), 20)).toBe(false);
+  });
+});
+
+describe('StoredJobOracle', () => {
+  const LATE_MS = RESEND_MS + TICK_MS;
+  let oracle: StoredJobOracle;
+  const tell = (atMs: number, event: JobEvent, instance = 'v1'): void =>
+    oracle.observe({ ...event, instance, atMs });
+  const kinds = (fromMs = 1, toMs = 0): string[] => oracle.outstanding(fromMs, toMs).map(({ kind }) => kind);
+
+  /** Lets an instance with an open record probe the server until `LATE_MS`, and fail once at `failsMs`. */
+  function keepOpen(job: string, failsMs?: number): void {
+    for (let atMs = 0; atMs <= LATE_MS; atMs += 1_000)
+      tell(atMs, { type: 'probed', isReachable: atMs !== failsMs });
+    oracle.read(
+      job,
+      [{ tick: new Date(0), startedAt: new Date(0), outcome: 'running', replica: 'v1~a' }],
+      LATE_MS,
+    );
+  }
+
+  beforeEach(() => {
+    oracle = new StoredJobOracle(report, { stored: 'stored', skipping: 'skipping' });
+  });
+
+  it('finds a job that runs twice', () => {
+    for (const tickMs of [0, TICK_MS]) tell(0, { type: 'started', job: 'stored', tickMs });
+    expect(violations()).toEqual([]);
+    tell(0, { type: 'started', job: 'stored', tickMs: 0 }, 'v2');
+    expect(violations()).toEqual(['job-repeated']);
+  });
+
+  const run = { job: 'a', tickMs: 0 };
+  const failure = { ...run, type: 'failed', count: 1, recordedMs: 0 } as const;
+
+  it.each<[string, JobEvent, string[]]>([
+    ['has only started', { ...run, type: 'started' }, ['job-unreported']],
+    ['has ended', { ...run, type: 'ended' }, []],
+    ['is reported as crashed', { ...failure, outcome: 'died' }, []],
+    ['is reported to wait', { ...failure, outcome: 'missed', reason: 'no-handler' }, ['job-unreported']],
+  ])('judges a one-off job that %s', (_, event, expected) => {
+    tell(0, { ...run, type: 'scheduled' });
+    tell(0, event);
+    expect(kinds()).toEqual(expected);
+  });
+
+  it.each<[string, ('started' | 'ended')[], number | undefined, string[]]>([
+    ['whose code has not started', [], undefined, ['phantom-run']],
+    ['whose code has ended', ['started', 'ended'], undefined, ['phantom-run']],
+    ['whose code runs', ['started'], undefined, []],
+    ['of an instance that was cut off', [], 5_000, []],
+  ])('judges a running record %s', (_, types, failsMs, expected) => {
+    for (const type of types) tell(0, { ...run, type });
+    keepOpen('a', failsMs);
+    expect(violations()).toEqual(expected);
+  });
+
+  it.each([
+    ['a run that does not exist', undefined, ['false-skip']],
+    ['the run of an instance that was cut off', 5_000, []],
+  ])('judges a tick that is skipped for %s', (_, failsMs, expected) => {
+    tell(LATE_MS, { type: 'ended', job: 'stored', tickMs: LATE_MS });
+    keepOpen('skipping', failsMs);
+    expect(kinds(LATE_MS, LATE_MS)).toEqual(expected);
+  });
+
+  it('lists the ticks of both recurring jobs while no run excuses them', () => {
+    expect(kinds(0, 0)).toEqual(['job-unreported', 'job-unreported']);
+  });
+});
+
+describe('HoldOracle', () => {
+  it.each([
+    ['after the first', 200, '6', []],
+    ['beside the first', 199, '6', ['two-holders']],
+    ['with an old token', 201, '5', ['fencing-token']],
+  ])('judges a second holder %s, whose event arrives earlier', (_, fromMs, fence, expected) => {
+    const oracle = new HoldOracle(report);
+    const hold = { type: 'held', key: KEY, atMs: 0 } as const;
+    oracle.observe({ ...hold, instance: 'v2', fence, fromMs, toMs: 300 });
+    for (const toMs of [100, 200]) oracle.observe({ ...hold, instance: 'v1', fence: '5', fromMs: 100, toMs });
+    expect(violations()).toEqual(expected);
   });
 });
 

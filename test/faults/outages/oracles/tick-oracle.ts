@@ -1,8 +1,8 @@
 import type { JobRecord } from 'nestjs-interlock';
 import { BoundedMap } from '../bounded-map.js';
+import { TICK_MS, timeOf, type JobFailure } from '../jobs/job-event.js';
 import type { Report, Violation } from '../report.js';
 
-export const TICK_MS = 2_000;
 /** A new leader skips, without a report, the ticks between two terms if none has waited longer than this. */
 const HANDOFF_MS = 20_000;
 /** A trace continues this long after the ticks have resumed, to show their reports. */
@@ -16,13 +16,17 @@ export interface TickRun {
   readonly term?: bigint;
 }
 
-/** Checks that each tick of one job runs once or is reported. */
+/** Checks that each tick of one job runs once or is reported, and that a recorded run is not reported as missed. */
 export class TickOracle {
   private readonly runs = new BoundedMap<TickRun & { readonly atMs: number }>();
   private readonly reported = new BoundedMap<true>();
   /** The times before which the job's history could no longer show whether ticks have run. */
   private readonly unauditedUntil = new BoundedMap<number>();
   private readonly records = new BoundedMap<string>();
+  /** When the history first showed that an instance had started each tick. */
+  private readonly confirmedMs = new BoundedMap<number>();
+  /** The number of ticks that each failure covers, by its latest tick. */
+  private readonly failures = new BoundedMap<number>();
 
   constructor(
     private readonly report: Report,
@@ -45,9 +49,24 @@ export class TickOracle {
     this.runs.set(String(tickMs), { ...run, atMs: this.report.now() });
   }
 
-  /** Records a call of `@OnJobFailed`, which covers `count` ticks up to `lastTickMs`. */
-  fail(lastTickMs: number, count: number, description: string): void {
-    this.report.note(this.job, `${count} ticks up to ${timeOf(lastTickMs)} are reported: ${description}`);
+  /** Records a call of `@OnJobFailed`. A tick may be reported as missed, and then run late. */
+  fail({ tickMs, count, outcome, reason, recordedMs }: Omit<JobFailure, 'job'>): void {
+    const { report, job } = this;
+    report.note(job, `${count} ticks up to ${timeOf(tickMs)} are reported: ${outcome}, ${String(reason)}`);
+    const run = this.runs.get(String(tickMs));
+    if (outcome === 'missed' && run && (this.confirmedMs.get(String(tickMs)) ?? Infinity) < recordedMs)
+      report.violate(
+        'false-miss',
+        job,
+        `reported ${timeOf(tickMs)}, which ${run.instance} has run and recorded`,
+      );
+    this.accept(tickMs, count);
+  }
+
+  /** Counts `count` ticks up to `lastTickMs` as reported. It is idempotent. */
+  accept(lastTickMs: number, count: number): void {
+    if (this.failures.get(String(lastTickMs)) === count) return;
+    this.failures.set(String(lastTickMs), count);
     this.reported.set(String(lastTickMs), true);
     // The missed ticks of one record need not be consecutive.
     for (let left = count - 1, tickMs = lastTickMs - TICK_MS; left > 0; tickMs -= TICK_MS) {
@@ -64,9 +83,11 @@ export class TickOracle {
     if (date !== undefined) this.unauditedUntil.set(date, Date.parse(date));
   }
 
-  /** Takes a record of the job's history. A superseded tick needs no report; the others only explain a violation. */
-  read({ tick, outcome, reason }: Pick<JobRecord, 'tick' | 'outcome' | 'reason'>): void {
+  /** Takes a record of the job's history. A superseded tick needs no report. */
+  read({ tick, outcome, reason }: Pick<JobRecord, 'tick' | 'outcome' | 'reason'>, atMs: number): void {
     const key = String(tick.getTime());
+    if ((outcome === 'running' || outcome === 'done') && !this.confirmedMs.has(key))
+      this.confirmedMs.set(key, atMs);
     this.records.set(key, `${outcome}, ${reason ?? 'no reason'}`);
     if (reason === 'superseded') this.reported.set(key, true);
   }
@@ -112,8 +133,4 @@ export class TickOracle {
       after: runs.find((run) => run.tickMs > tickMs),
     };
   }
-}
-
-function timeOf(tickMs: number): string {
-  return new Date(tickMs).toISOString().slice(11, 19);
 }

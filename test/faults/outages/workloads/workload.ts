@@ -6,6 +6,8 @@ import type { Violation } from '../report.js';
 export interface Workload {
   /** The modules and providers that an instance needs for it. */
   partsOf?(role: Role): ModuleParts | undefined;
+  /** Called for each victim before the first cut. */
+  prepare?(victim: Instance): Promise<void>;
   /** Uses the feature on one victim, and on the rival against it, until the run is stopped. */
   run(victim: Instance, rival: Instance): Promise<unknown>;
   /** Called at short intervals, outside any lock, so that the calls that it starts are not reentrant. */

@@ -1,0 +1,152 @@
+import type { JobReason, JobRecord } from 'nestjs-interlock';
+import { TICK_MS, timeOf, type JobEvent, type Stamped } from '../jobs/job-event.js';
+import type { Report, Violation } from '../report.js';
+
+/** An instance that has reached the server for this long has resent its writes, whose backoff ends at 3 s. */
+export const RESEND_MS = 10_000;
+/** A longer time between two probes of an instance means that it was paused, or has stalled. */
+const MAX_PROBE_GAP_MS = 2_500;
+/** These reports promise that the run still starts. */
+const ALERTS: readonly (JobReason | undefined)[] = ['no-handler', 'backlog', 'blocked'];
+
+/** The only attempt at one tick. */
+interface Run {
+  readonly job: string;
+  readonly tickMs: number;
+  /** Whether `schedule` has confirmed it. */
+  isConfirmed?: true;
+  isReported?: true;
+  instance?: string;
+  /** When its code started and ended. */
+  startedMs?: number;
+  endedMs?: number;
+  /** The time in which its record may have been `running`. */
+  openedMs?: number;
+  closedMs?: number;
+  isFlagged?: true;
+}
+
+type RunRecord = Pick<JobRecord, 'tick' | 'outcome' | 'replica' | 'startedAt'>;
+
+/**
+ * Checks stored jobs without retries: each tick runs once or is reported, and a `running` record has code behind it.
+ * Nobody can tell whether an unreachable instance runs its jobs, so its records are not judged.
+ */
+export class StoredJobOracle {
+  private readonly runs = new Map<string, Map<number, Run>>();
+  /** The periods in which each instance has reached the server. */
+  private readonly reachable = new Map<string, { fromMs: number; toMs: number; isOver?: true }[]>();
+
+  /** @param recurring the names of the recurring jobs, of which one has `overlap: 'skip'` */
+  constructor(
+    private readonly report: Report,
+    private readonly recurring: { readonly stored: string; readonly skipping: string },
+  ) {}
+
+  observe(event: Stamped<JobEvent>): void {
+    const { instance, atMs } = event;
+    if (event.type === 'probed') return this.probe(instance, atMs, event.isReachable);
+    const { job, tickMs } = event;
+    const run = this.runOf(job, tickMs);
+    const why = event.type === 'failed' ? `: ${event.outcome}, ${String(event.reason)}` : '';
+    this.report.note(job, `${instance} ${event.type} ${timeOf(tickMs)}${why}`);
+    if (event.type === 'scheduled') run.isConfirmed = true;
+    else if (event.type === 'failed') this.accept(job, tickMs, event.reason);
+    else if (event.type === 'ended') run.endedMs = atMs;
+    else this.start(run, instance, atMs);
+  }
+
+  /** Counts a failure as reported. */
+  accept(job: string, tickMs: number, reason: JobReason | undefined): void {
+    if (!ALERTS.includes(reason)) this.runOf(job, tickMs).isReported = true;
+  }
+
+  /** The jobs whose records may still change. */
+  unsettledJobs(nowMs: number): string[] {
+    const isUnsettled = (run: Run): boolean => run.tickMs <= nowMs && run.closedMs === undefined;
+    const jobs = [...this.runs].flatMap(([job, runs]) => (runs.values().some(isUnsettled) ? job : []));
+    return [...new Set([this.recurring.stored, this.recurring.skipping, ...jobs])];
+  }
+
+  /** @param sentMs when the history was requested */
+  read(job: string, records: readonly RunRecord[], sentMs: number): void {
+    const open = new Set<Run>();
+    for (const { tick, outcome, replica, startedAt } of records) {
+      if (replica === '') continue;
+      const run = this.runOf(job, tick.getTime());
+      run.instance ??= replica.split('~')[0]!;
+      run.openedMs = startedAt.getTime();
+      if (outcome === 'running') open.add(run);
+    }
+    for (const run of this.runs.get(job)?.values() ?? []) {
+      // The end of a run may be written long after the time that it states, so only a read shows when that was.
+      if (!open.has(run) && (run.openedMs ?? Infinity) < sentMs) run.closedMs ??= Date.now();
+      const probedMs = this.reachable.get(run.instance ?? '')?.at(-1)?.toMs ?? 0;
+      if (!open.has(run) || run.isFlagged || !this.isPhantom(run, Math.min(sentMs, probedMs))) continue;
+      run.isFlagged = true;
+      const code = run.startedMs === undefined ? 'has not started' : 'has ended';
+      const detail = `has a running record of ${timeOf(run.tickMs)} on ${run.instance!}, whose code ${code}`;
+      this.report.violate('phantom-run', job, detail);
+    }
+  }
+
+  /** The one-off jobs, and the ticks of a period, that have not run to their end and were not reported. */
+  outstanding(fromMs: number, toMs: number): Violation[] {
+    const { stored, skipping } = this.recurring;
+    const due = [...this.runs.values()].flatMap((runs) =>
+      [...runs.values()].filter((run) => run.isConfirmed),
+    );
+    for (let tickMs = Math.ceil(fromMs / TICK_MS) * TICK_MS; tickMs <= toMs; tickMs += TICK_MS)
+      due.push(this.runOf(stored, tickMs), this.runOf(skipping, tickMs));
+    return due.flatMap(({ job: subject, tickMs, instance, endedMs, isReported }): Violation | [] => {
+      if (endedMs !== undefined || isReported) return [];
+      const overlapped = subject === skipping && !instance ? this.runsOpenAt(subject, tickMs) : [];
+      if (overlapped.some((run) => !this.isPhantom(run, tickMs))) return [];
+      const [phantom] = overlapped;
+      const lack = `lacks ${timeOf(tickMs)}`;
+      return phantom
+        ? { kind: 'false-skip', subject, detail: `${lack}, for a run that ${phantom.instance!} did not have` }
+        : { kind: 'job-unreported', subject, detail: `${lack}, taken by ${instance ?? 'no instance'}` };
+    });
+  }
+
+  private start(run: Run, instance: string, atMs: number): void {
+    const { report } = this;
+    report.counts.storedRuns++;
+    if (run.startedMs !== undefined)
+      report.violate(
+        'job-repeated',
+        run.job,
+        `ran ${timeOf(run.tickMs)} on ${run.instance!} and ${instance}`,
+      );
+    Object.assign(run, { instance, startedMs: atMs, openedMs: run.openedMs ?? atMs });
+  }
+
+  private probe(instance: string, atMs: number, isReachable: boolean): void {
+    const periods = this.reachable.getOrInsert(instance, []);
+    const last = periods.at(-1);
+    if (!isReachable) return void (last && (last.isOver = true));
+    if (last && !last.isOver && atMs - last.toMs <= MAX_PROBE_GAP_MS) last.toMs = atMs;
+    else periods.push({ fromMs: atMs, toMs: atMs });
+  }
+
+  /** Whether an open record had been without code for `RESEND_MS`, in which its instance has reached the server. */
+  private isPhantom(run: Run, atMs: number): boolean {
+    const { instance = '', openedMs = Infinity, startedMs = Infinity, endedMs = Infinity } = run;
+    const sinceMs = atMs - RESEND_MS;
+    if (openedMs > sinceMs || (startedMs <= atMs && endedMs > sinceMs)) return false;
+    return (this.reachable.get(instance) ?? []).some(({ fromMs, toMs }) => fromMs <= sinceMs && atMs <= toMs);
+  }
+
+  private runsOpenAt(job: string, atMs: number): Run[] {
+    const runs = [...(this.runs.get(job)?.values() ?? [])];
+    return runs.filter(({ tickMs, openedMs = Infinity, closedMs = Infinity }) => {
+      // A record states the time of the poll, which may be a little before the start of its code.
+      return tickMs < atMs && openedMs <= atMs + MAX_PROBE_GAP_MS && atMs <= closedMs;
+    });
+  }
+
+  private runOf(job: string, tickMs: number): Run {
+    return this.runs.getOrInsertComputed(job, () => new Map()).getOrInsert(tickMs, { job, tickMs });
+  }
+}
