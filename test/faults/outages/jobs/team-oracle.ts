@@ -50,8 +50,8 @@ export class TeamOracle {
       if (oracle) for (const record of records) oracle.read(record, Date.now());
       else this.stored.read(job, records, sentMs);
       if (!this.mayLoseReports) return;
-      for (const { tick, outcome, reason, missedTicks = 1 } of records) {
-        if (outcome !== 'missed' && outcome !== 'died' && outcome !== 'failed') continue;
+      for (const { tick, outcome, reason, endedAt, missedTicks = 1 } of records) {
+        if (!endedAt || outcome === 'done' || outcome === 'skipped') continue;
         if (oracle) oracle.accept(tick.getTime(), missedTicks);
         else this.stored.accept(job, tick.getTime(), reason);
       }

@@ -278,7 +278,7 @@ describe('StoredJobOracle', () => {
       tell(atMs, { type: 'probed', isReachable: atMs !== failsMs });
     oracle.read(
       job,
-      [{ tick: new Date(0), startedAt: new Date(0), outcome: 'running', replica: 'v1~a' }],
+      [{ tick: new Date(0), startedAt: new Date(0), endedAt: undefined, replica: 'v1~a' }],
       LATE_MS,
     );
   }

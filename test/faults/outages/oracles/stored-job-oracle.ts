@@ -6,6 +6,8 @@ import type { Report, Violation } from '../report.js';
 export const RESEND_MS = 10_000;
 /** A longer time between two probes of an instance means that it was paused, or has stalled. */
 const MAX_PROBE_GAP_MS = 2_500;
+/** A trace continues this long after a tick that is missing. */
+const TRACE_TAIL_MS = 15_000;
 /** These reports promise that the run still starts. */
 const ALERTS: readonly (JobReason | undefined)[] = ['no-handler', 'backlog', 'blocked'];
 
@@ -23,10 +25,12 @@ interface Run {
   /** The time in which its record may have been `running`. */
   openedMs?: number;
   closedMs?: number;
+  /** When its record was first known to exist. */
+  recordedMs?: number;
   isFlagged?: true;
 }
 
-type RunRecord = Pick<JobRecord, 'tick' | 'outcome' | 'replica' | 'startedAt'>;
+type RunRecord = Pick<JobRecord, 'tick' | 'replica' | 'startedAt' | 'endedAt'>;
 
 /**
  * Checks stored jobs without retries: each tick runs once or is reported, and a `running` record has code behind it.
@@ -71,16 +75,18 @@ export class StoredJobOracle {
   /** @param sentMs when the history was requested */
   read(job: string, records: readonly RunRecord[], sentMs: number): void {
     const open = new Set<Run>();
-    for (const { tick, outcome, replica, startedAt } of records) {
+    for (const { tick, replica, startedAt, endedAt } of records) {
       if (replica === '') continue;
       const run = this.runOf(job, tick.getTime());
       run.instance ??= replica.split('~')[0]!;
       run.openedMs = startedAt.getTime();
-      if (outcome === 'running') open.add(run);
+      run.recordedMs ??= Date.now();
+      // The outcome of an open record reads `died` as soon as its instance misses its heartbeats.
+      if (!endedAt) open.add(run);
     }
     for (const run of this.runs.get(job)?.values() ?? []) {
       // The end of a run may be written long after the time that it states, so only a read shows when that was.
-      if (!open.has(run) && (run.openedMs ?? Infinity) < sentMs) run.closedMs ??= Date.now();
+      if (!open.has(run) && (run.recordedMs ?? Infinity) < sentMs) run.closedMs ??= Date.now();
       const probedMs = this.reachable.get(run.instance ?? '')?.at(-1)?.toMs ?? 0;
       if (!open.has(run) || run.isFlagged || !this.isPhantom(run, Math.min(sentMs, probedMs))) continue;
       run.isFlagged = true;
@@ -103,10 +109,12 @@ export class StoredJobOracle {
       const overlapped = subject === skipping && !instance ? this.runsOpenAt(subject, tickMs) : [];
       if (overlapped.some((run) => !this.isPhantom(run, tickMs))) return [];
       const [phantom] = overlapped;
-      const lack = `lacks ${timeOf(tickMs)}`;
-      return phantom
-        ? { kind: 'false-skip', subject, detail: `${lack}, for a run that ${phantom.instance!} did not have` }
-        : { kind: 'job-unreported', subject, detail: `${lack}, taken by ${instance ?? 'no instance'}` };
+      const why = phantom
+        ? `for a run that ${phantom.instance!} did not have`
+        : `taken by ${instance ?? 'no instance'}`;
+      const untilMs = this.report.now() - (Date.now() - tickMs) + TRACE_TAIL_MS;
+      const detail = `lacks ${timeOf(tickMs)}, ${why}`;
+      return { kind: phantom ? 'false-skip' : 'job-unreported', subject, detail, untilMs };
     });
   }
 
@@ -119,7 +127,10 @@ export class StoredJobOracle {
         run.job,
         `ran ${timeOf(run.tickMs)} on ${run.instance!} and ${instance}`,
       );
-    Object.assign(run, { instance, startedMs: atMs, openedMs: run.openedMs ?? atMs });
+    // A record states the time of the poll, which an outage may separate from the start of its code.
+    run.openedMs ??= run.tickMs;
+    run.recordedMs ??= atMs;
+    Object.assign(run, { instance, startedMs: atMs });
   }
 
   private probe(instance: string, atMs: number, isReachable: boolean): void {
@@ -140,10 +151,9 @@ export class StoredJobOracle {
 
   private runsOpenAt(job: string, atMs: number): Run[] {
     const runs = [...(this.runs.get(job)?.values() ?? [])];
-    return runs.filter(({ tickMs, openedMs = Infinity, closedMs = Infinity }) => {
-      // A record states the time of the poll, which may be a little before the start of its code.
-      return tickMs < atMs && openedMs <= atMs + MAX_PROBE_GAP_MS && atMs <= closedMs;
-    });
+    return runs.filter(
+      ({ openedMs = Infinity, closedMs = Infinity }) => openedMs <= atMs && atMs <= closedMs,
+    );
   }
 
   private runOf(job: string, tickMs: number): Run {
