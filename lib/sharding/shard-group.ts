@@ -1,11 +1,19 @@
 /** Balances the shards of one group across instances, without a coordinator. */
 import type { LeaseSource } from '../runtime/lease-source.js';
-import { errorMessage, LockTimeoutError, LockUnavailableError } from '../common/errors/errors.js';
+import { onceAborted } from '../common/async/abort.js';
+import { nestLogSink } from '../nest/logging/log-sink.js';
+import {
+  errorMessage,
+  LockTimeoutError,
+  LockUnavailableError,
+  type LockError,
+} from '../common/errors/errors.js';
 import type { HeldLease } from '../core/lease/lease.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { pause, finishedWithin } from '../common/time/timeouts.js';
 import type { GroupWork } from '../runtime/group-work.js';
 import { CrashLoopDetector } from './crash-loop-detector.js';
+import { activeMembers, memberIdentity } from './shard-members.js';
 import { ShardMap } from './shard-map.js';
 import { quota, type ShardSettings } from './shard-settings.js';
 import { OwnedShard } from './shard.js';
@@ -35,6 +43,9 @@ interface Share {
  * the join order. Each instance computes its quota from their number and its rank, releases excess shards and acquires
  * free ones. A shard is an exclusive lock, so it never has two owners, even if instances disagree on the membership.
  *
+ * Shards of different counts cover the same rows. Each member therefore names its count, and gets shards only if no older
+ * member has another one. A member sees all older ones, so two counts never have owners at once.
+ *
  * Instances whose timers are stopped hold another lock instead, and share the shards only while the group has no member.
  */
 export class ShardGroup {
@@ -44,6 +55,7 @@ export class ShardGroup {
   private readonly crashes: CrashLoopDetector;
   private membership: HeldLease | undefined;
   private isIdle = false;
+  private isWaiting = false;
   private firstPoll: Promise<void> | undefined;
   private hasPolled = false;
   /** Whether the shutdown has taken shards from this instance. */
@@ -132,7 +144,7 @@ export class ShardGroup {
 
   /** Returns undefined if this instance is not listed as a member. */
   private async share(): Promise<Share | undefined> {
-    const { group, shards, leaseMs } = this.settings;
+    const { group, shards } = this.settings;
     const wasIdle = this.isIdle;
     // a run that is still in progress keeps its shards
     this.isIdle = this.work.isIdle && (wasIdle || !this.work.hasCalls);
@@ -140,12 +152,7 @@ export class ShardGroup {
     if (!this.membership?.held || this.isIdle !== wasIdle) {
       await this.membership?.[Symbol.asyncDispose]();
       this.membership = undefined;
-      this.membership = await this.leases.acquire(key, {
-        mode: 'shared',
-        ttl: leaseMs,
-        wait: 0,
-        pattern: key,
-      });
+      this.membership = await this.acquireMembership(key);
     }
     const { fence } = this.membership;
     const members = this.isIdle ? (await this.leases.inspect(membersKey(group)))?.holders.length : 0;
@@ -153,12 +160,39 @@ export class ShardGroup {
     const holders = (await this.leases.inspect(key))?.holders ?? [];
     if (!holders.some((holder) => holder.fence === fence)) return undefined;
     this.crashes.observe(holders.filter((holder) => holder.fence !== fence));
-    const older = holders.filter((holder) => holder.fence < fence).length;
+    const active = activeMembers(holders, shards);
+    const older = active.findIndex((holder) => holder.fence === fence);
+    this.noteWait(older < 0);
+    if (older < 0) return { shards: 0, rank: 0, members: active.length };
     return {
-      shards: quota(shards, older, holders.length),
-      rank: older / holders.length,
-      members: holders.length,
+      shards: quota(shards, older, active.length),
+      rank: older / active.length,
+      members: active.length,
     };
+  }
+
+  /** Instances with another count start when this lock is gone, so its loss ends the shards too. */
+  private async acquireMembership(key: string): Promise<HeldLease> {
+    const { shards, leaseMs } = this.settings;
+    const options = { mode: 'shared', ttl: leaseMs, wait: 0, pattern: key } as const;
+    const lease = await this.leases.acquire(key, options, {
+      identity: memberIdentity(this.context.identity, shards),
+    });
+    onceAborted(lease.guardSignal, () => {
+      const { loss } = lease;
+      if (loss) for (const shard of this.shards.values()) this.release(shard, loss);
+    });
+    return lease;
+  }
+
+  /** Logs once that this instance waits for the members with another count. That is normal in a deployment. */
+  private noteWait(isWaiting: boolean): void {
+    const { group, shards } = this.settings;
+    if (isWaiting && !this.isWaiting)
+      nestLogSink('ShardService').log(
+        `This instance divides "${group}" into ${shards} shards, and gets none until the older instances with another count have exited.`,
+      );
+    this.isWaiting = isWaiting;
   }
 
   /**
@@ -203,13 +237,13 @@ export class ShardGroup {
   /**
    * Waits a bounded time for its work to stop, even if the lock is lost, because this instance may reacquire the shard.
    */
-  private release(shard: OwnedShard): void {
+  private release(shard: OwnedShard, loss?: LockError): void {
     const { clock, shutdown } = this.context;
     const key = membersKey(this.settings.group);
     if (shard.isReleasing) return;
     shard.isReleasing = true;
     const leave = async (): Promise<void> => {
-      const hasStopped = await finishedWithin(clock, this.settings.handoffTimeoutMs, shard.vacate());
+      const hasStopped = await finishedWithin(clock, this.settings.handoffTimeoutMs, shard.vacate(loss));
       if (!hasStopped && !shutdown.awaitedRuns.has(key)) this.warnOfOverrun();
       await shutdown.awaitedRuns.runAfter(() => shard.release(), key);
       this.shards.delete(shard.index);

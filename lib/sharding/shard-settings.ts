@@ -10,7 +10,7 @@ import { outlastingLeaseMs, type FailoverSettings } from '../spi/failover.js';
 export interface ShardOptions {
   /** The group name, the same on all instances. */
   readonly group: string;
-  /** How many shards there are, the same on all instances. 1 to 1024. */
+  /** How many shards there are, 1 to 1024. An instance gets none while an older one has another number. */
   readonly shards: number;
   /**
    * How long an unresponsive instance keeps its shards. Instances poll the membership every quarter of this

@@ -96,10 +96,14 @@ export class OwnedShard implements Shard {
     return [...this.work.values()].includes(guard);
   }
 
-  /** Aborts the shard's signal and waits for its work to settle. */
-  async vacate(): Promise<void> {
+  /**
+   * Aborts the shard's signal and waits for its work to settle.
+   *
+   * @param loss the reason, unless the shard is being reassigned
+   */
+  async vacate(loss?: LockError): Promise<void> {
     const message = `The shard ${this.index} of "${this.group}" is being reassigned to another instance; stop working on it.`;
-    this.revocation.abort(new LockError(message, { key: this.lease.key }));
+    this.revocation.abort(loss ?? new LockError(message, { key: this.lease.key }));
     await Promise.allSettled(this.work.keys());
   }
 

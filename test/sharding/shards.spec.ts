@@ -61,6 +61,42 @@ describe('quotas', () => {
   });
 });
 
+describe('a change of the count', () => {
+  it('gives the new count no shard until every older instance with the old one has left', async () => {
+    const troupe = new ElectionFixture();
+    const old = [await replica(troupe, 4), await replica(troupe, 4)];
+    const next = [await replica(troupe, 8), await replica(troupe, 8)];
+    await troupe.clock.advance(3 * TTL_MS);
+    expect([counts(old), counts(next)]).toEqual([
+      [2, 2],
+      [0, 0],
+    ]);
+    await old[0]!.shards.onModuleDestroy();
+    await troupe.clock.advance(3 * TTL_MS);
+    expect([counts(old), counts(next)]).toEqual([
+      [0, 4],
+      [0, 0],
+    ]);
+    await old[1]!.shards.onModuleDestroy();
+    await troupe.clock.advance(3 * TTL_MS);
+    expect(counts(next)).toEqual([4, 4]);
+  });
+
+  it('ends the shards of an old instance that loses its membership', async () => {
+    const troupe = new ElectionFixture();
+    const old = await replica(troupe, 4);
+    const next = await replica(troupe, 8);
+    await troupe.clock.advance(TTL_MS);
+    const signals = owned(old).map(({ signal }) => signal);
+    const [member] = (await old.locks.inspect('shards:imports'))!.holders;
+    await next.locks.forceRelease('shards:imports', { fence: member!.fence });
+    await troupe.clock.advance(TTL_MS / 2);
+    expect(signals.map(({ reason }) => reason instanceof LockLostError)).toEqual([true, true, true, true]);
+    await troupe.clock.advance(3 * TTL_MS);
+    expect(counts([old, next])).toEqual([0, 8]);
+  });
+});
+
 describe('many shards', () => {
   const SHARDS = 256;
   const isSpread = (replicas: readonly Replica[]): boolean => {

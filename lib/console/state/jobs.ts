@@ -75,7 +75,8 @@ export interface JobRules {
     | { readonly times: number; readonly backoffMs: number; readonly maxBackoffMs?: number }
     | 'crash';
   readonly overlap: string;
-  readonly misfire: string;
+  /** Absent for the default. */
+  readonly misfire?: string;
   readonly atMostMs?: number;
 }
 

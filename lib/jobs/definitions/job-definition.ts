@@ -13,7 +13,8 @@ export type JobPlace = (typeof JOB_PLACES)[number];
 /** A job's rules for retries, missed ticks, placement and dependencies. */
 export interface JobPolicy {
   readonly retry?: RetryPolicy;
-  readonly misfire: 'skip' | 'last' | 'all';
+  /** Absent for the default, under which the latest tick runs if it is only a little late. */
+  readonly misfire?: 'skip' | 'last' | 'all';
   readonly place?: JobPlace;
   /** The job that must complete first. */
   readonly after?: string;
@@ -34,7 +35,12 @@ export interface JobPolicy {
 export function rulesOf(policy: JobPolicy, defaultOverlap: string): JobRules {
   const { misfire, atMostMs, repeatsForMs, overlap = defaultOverlap } = policy;
   const retry = policy.retry ?? (repeatsForMs === undefined ? undefined : 'crash');
-  return { ...(retry && { retry }), overlap, misfire, ...(atMostMs !== undefined && { atMostMs }) };
+  return {
+    ...(retry && { retry }),
+    overlap,
+    ...(misfire && { misfire }),
+    ...(atMostMs !== undefined && { atMostMs }),
+  };
 }
 
 /** Whether a run of a once-per-tick job would wait for, or be skipped because of, one that is in progress. */

@@ -29,12 +29,13 @@ export interface RetryPolicy {
   readonly maxBackoffMs?: number;
 }
 
-/** A job's options, for the console only. */
+/** A job's options, for the console. */
 export interface JobRules {
   /** `crash`: only a run whose instance died is repeated. */
   readonly retry?: RetryPolicy | 'crash';
   readonly overlap: string;
-  readonly misfire: string;
+  /** Absent for the default. */
+  readonly misfire?: string;
   readonly atMostMs?: number;
 }
 
@@ -51,6 +52,11 @@ export interface JobPlan extends PlanSchedule {
   readonly isRegistered?: true;
   /** Those of the instance that started last. Absent from a stored job, and from a plan of 0.2 or earlier. */
   readonly rules?: JobRules;
+  /**
+   * Since when its rules have had no `misfire`, so that a tick without a lock of its own starts only with a confirmed
+   * record. 0.13 always stores a `misfire`, and its only instance can run a tick without a record.
+   */
+  readonly confirmedSinceMs?: number;
 }
 
 /** The stored form of a declared schedule. */
@@ -107,6 +113,7 @@ export function previousOf({
   job: _job,
   setBy: _setBy,
   rules: _rules,
+  confirmedSinceMs: _confirmedSinceMs,
   previous = [],
   ...schedule
 }: JobPlan): PlanSchedule[] {

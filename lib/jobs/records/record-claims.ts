@@ -86,6 +86,11 @@ export class RecordClaims {
     this.abandoned.set(job, ids.set(id, this.context.clock.now() + MAX_WRITE_DELAY_MS));
   }
 
+  /** Forgets an abandoned run, because it is being started again. */
+  resume(job: string, id: string): void {
+    this.abandoned.get(job)?.delete(id);
+  }
+
   /**
    * Reports the abandoned runs whose record has reached the server after all. The check for missed ticks sees that
    * record and assumes that the tick has run, so nothing else would report them. Call it after reading the job's log.

@@ -93,7 +93,7 @@ export class ScheduleReconciler {
     };
     const plan = {
       ...replacement,
-      rules: localRulesOf(job),
+      ...this.rulesFor(job),
       sinceMs,
       ...audit,
       ...(previous && { previous }),
@@ -132,9 +132,19 @@ export class ScheduleReconciler {
   /** The stored plan with this instance's rules, if a deployment has changed only those. */
   private withNewRules(job: JobDefinition): JobPlan | undefined {
     const { plan } = this.logs.job(job.name).data;
-    const rules = localRulesOf(job);
-    if (!plan || JSON.stringify(plan.rules) === JSON.stringify(rules)) return undefined;
-    return this.isRemoved(job) || !this.membership.isNewest(job.name) ? undefined : { ...plan, rules };
+    if (!plan || JSON.stringify(plan.rules) === JSON.stringify(localRulesOf(job))) return undefined;
+    return this.isRemoved(job) || !this.membership.isNewest(job.name)
+      ? undefined
+      : { ...plan, ...this.rulesFor(job) };
+  }
+
+  /** The members of a plan that follow from this instance's options. */
+  private rulesFor(job: JobDefinition): Pick<JobPlan, 'rules' | 'confirmedSinceMs'> {
+    const { logs } = this;
+    const { plan } = logs.job(job.name).data;
+    const keptMs = plan?.rules?.misfire === undefined ? plan?.confirmedSinceMs : undefined;
+    const confirmed = !job.isOncePerTick && { confirmedSinceMs: keptMs ?? Math.floor(logs.nowMs) };
+    return { rules: localRulesOf(job), ...confirmed };
   }
 
   private hasChanged(job: JobDefinition): boolean {

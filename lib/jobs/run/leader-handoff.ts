@@ -3,8 +3,8 @@
  *
  * Such a leader starts no ticks, but holds its lock until its running calls have ended. It records in each job's log
  * where it has stopped, and the successor catches up the latest tick since then. It is claimed like any tick, so a late
- * timer cannot repeat it. A leader that crashes or loses its lock hands nothing off, because it may have run ticks without
- * recording them.
+ * timer cannot repeat it. A leader that crashes or loses its lock hands nothing off, and leaves its ticks to the
+ * supervision.
  */
 import { CombinedSignal, onceAborted } from '../../common/async/abort.js';
 import { PollLoop } from '../../common/time/poll-loop.js';

@@ -25,8 +25,6 @@ export class LeaderJobTicks {
   /** The ticks up to this time are handled by the catch-up instead of the timer. */
   private caughtUpMs = -Infinity;
   private isCatchingUp = false;
-  /** The number of runs in progress that the catch-up has fired. */
-  private running = 0;
   private readonly reading: Promise<void>;
 
   /** @param stopping aborts when this instance starts no more ticks */
@@ -45,7 +43,7 @@ export class LeaderJobTicks {
     if (!isCaughtUp && (this.isCatchingUp || tickMs <= this.caughtUpMs))
       return 'it is handled with the ticks that the previous leader has handed off';
     // the scheduler's `waitForCompletion` knows only of its own calls
-    if (!isCaughtUp && this.job.skipsWhileBusy && this.running > 0)
+    if (!isCaughtUp && this.job.skipsWhileBusy && this.host.scheduler.hasLateRun(this.job))
       return 'an earlier run is still in progress';
     this.afterMs = Math.max(this.afterMs, tickMs);
     return undefined;
@@ -68,11 +66,12 @@ export class LeaderJobTicks {
   private async takeOver(): Promise<void> {
     await this.host.recording.opening;
     const { recorder, job } = this;
+    this.host.recording.recorder?.starter.downtime.extend(job);
     // Without records, there is no log to read.
     if (!recorder) return;
     await recorder.logs.readJobs([job.name]);
     const { handoff, plan = job.plan } = recorder.logs.job(job.name).data;
-    // After a crash or a long time without a leader, the audit reports the ticks as missed instead.
+    // After a crash or a long time without a leader, the supervision runs or reports the ticks instead.
     if (!handoff || recorder.logs.nowMs - handoff.atMs > TAKEOVER_MS) return;
     this.afterMs = handoff.afterMs;
     // The ticks belong to the schedule on record, but without `@OncePerTick` this instance follows only its own timer.
@@ -109,12 +108,8 @@ export class LeaderJobTicks {
   /** Resolves when the tick has been recorded or refused. */
   private fire({ schedules }: RunRecorder, tickMs: number): Promise<void> {
     const tick = { tickMs, source: schedules.inForce(this.job), isResumed: true } as const;
-    this.running++;
     return new Promise((onStarted) => {
-      void this.host.scheduler.fire(this.job.name, tick, onStarted).then(() => {
-        this.running--;
-        onStarted();
-      });
+      void this.host.scheduler.fire(this.job.name, tick, onStarted).then(onStarted);
     });
   }
 

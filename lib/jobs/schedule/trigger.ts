@@ -7,7 +7,7 @@ import type { JobPlan } from '../definitions/job-plan.js';
 export interface FiredTick {
   readonly tickMs: number;
   readonly source: JobPlan;
-  /** Set if the tick is fired again: for the shards that are left, or because this instance has become the leader. */
+  /** Set if the tick is fired again: for the shards that are left, or because no instance has started it. */
   readonly isResumed?: true;
 }
 

@@ -115,11 +115,20 @@ describe.each([
 it.each<[string, number, ...(() => MethodDecorator)[]]>([
   ['has a lock of its own', 2, daily, () => OncePerTick()],
   ['belongs to an interval', 2, () => Interval(70_000), () => LeaderOnly()],
-  ['belongs to the only leader', 1, daily, () => LeaderOnly()],
-  ['belongs to the only instance with its @Locked job', 1, daily, () => Locked('job')],
 ])('a tick that %s does not wait for its record', async (_why, count, ...decorators) => {
   const instances: Instance[] = [];
   while (instances.length < count) instances.push(await start(...decorators));
   await disturb(instances, forRecords(UNREACHABLE), '03:01:08');
   expect([fixture.ran[0], fixture.reported]).toEqual([expect.stringMatching(/^03:01:0[01]$/), []]);
 });
+
+it.each<[string, () => MethodDecorator]>([
+  ['@LeaderOnly', () => LeaderOnly()],
+  ['@Locked', () => Locked('job')],
+])(
+  'under %s, the only instance waits for its record too, or its successor would repeat the tick',
+  async (_name, guard) => {
+    await disturb([await start(daily, guard)], forRecords(UNREACHABLE), '03:01:08');
+    expect([fixture.ran, fixture.reported]).toEqual([[expect.stringMatching(/^03:01:0[89]$/)], []]);
+  },
+);

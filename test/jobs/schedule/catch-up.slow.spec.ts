@@ -237,7 +237,7 @@ describe('a catch-up', () => {
     await restart(
       (one) => [
         providerWith([Cron('* * * * *'), OncePerTick({ misfire: 'all' })], () => first(one), 'First'),
-        providerWith([Cron('* * * * *'), OncePerTick({ after: 'First.run' })], () =>
+        providerWith([Cron('* * * * *'), OncePerTick({ after: 'First.run', misfire: 'skip' })], () =>
           fixture.note(one.jobs.current),
         ),
       ],

@@ -120,7 +120,8 @@ describe('an instance whose timer is stopped', () => {
       await fixture.until('03:00:41');
       await start(cron(), guard());
       await fixture.until('03:02:01');
-      expect(missedTicks()).toBe(LOST.length);
+      const late = fixture.runsOf('Job.run').filter((tick) => LOST.includes(tick));
+      expect([missedTicks(), late]).toEqual([LOST.length - 1, LOST.slice(-1)]);
     });
 
     it('does not hide them when it starts its own timer', async () => {
@@ -228,12 +229,12 @@ it('a report of missed ticks does not call them consecutive if others between th
     ['03:00:11', '03:00:16'],
   ] as const) {
     await fixture.until(from);
-    const instance = await start(cron(), OncePerTick());
+    const instance = await start(cron(), OncePerTick({ misfire: 'skip' }));
     await fixture.until(to);
     await fixture.cluster.stop(instance);
   }
   await fixture.until('03:00:26');
-  await start(cron(), OncePerTick());
+  await start(cron(), OncePerTick({ misfire: 'skip' }));
   await fixture.until('03:01:30');
   expect(fixture.runsOf('Job.run')).toContain('03:00:15');
   expect(fixture.alerts).toMatchObject([

@@ -99,7 +99,7 @@ export interface ClusterSettings {
 
 export class Cluster implements AsyncDisposable {
   private readonly clock: ManualClock;
-  private readonly server: MemoryServer;
+  readonly server: MemoryServer;
   readonly documents: SimulatedDocuments | undefined;
   private readonly wall: WallClock;
   private readonly open = new Set<Instance>();

@@ -24,6 +24,22 @@ it.each(Array.from({ length: IS_SAMPLED ? 2 : 40 }, (_, seed) => seed))(
   },
 );
 
+it.each(Array.from({ length: IS_SAMPLED ? 5 : 60 }, (_, seed) => seed))(
+  'a tick that no instance has started runs late, unless it may have run (seed %i)',
+  async (seed) => {
+    const { violations, trace } = await SCENARIOS['late-ticks'](seed);
+    expect(violations.length === 0 ? [] : [...violations, ...trace]).toEqual([]);
+  },
+);
+
+it.each(Array.from({ length: IS_SAMPLED ? 1 : 6 }, (_, seed) => seed))(
+  'a tick that has run is not reported after delayed ticks have replaced its record (seed %i)',
+  async (seed) => {
+    const { violations, trace } = await SCENARIOS['delayed-ticks'](seed);
+    expect(violations.length === 0 ? [] : [...violations, ...trace]).toEqual([]);
+  },
+);
+
 it.each(Array.from({ length: IS_SAMPLED ? 3 : 12 }, (_, seed) => seed))(
   'a run that hangs and blocks its ticks raises one alert (seed %i)',
   async (seed) => {

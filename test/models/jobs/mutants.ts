@@ -8,6 +8,8 @@ export interface Mutant {
   /** Default: `ticks`. */
   readonly scenario?:
     | 'one-offs'
+    | 'late-ticks'
+    | 'delayed-ticks'
     | 'blocking'
     | 'slow-shards'
     | 'dropped-retries'
@@ -275,10 +277,109 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'jobs/records/run-starter.ts',
-        find: 'return isContested && (job.shards',
-        replace: 'return false && (job.shards',
+        find: 'return isContested && (membership',
+        replace: 'return false && (membership',
       },
     ],
+  },
+  {
+    name: 'no tick runs late',
+    violation: 'did not run late',
+    scenario: 'late-ticks',
+    patches: [
+      {
+        file: 'jobs/records/supervision/late-tick-starter.ts',
+        find: 'misfire === undefined &&',
+        replace: 'false &&',
+      },
+    ],
+  },
+  {
+    name: 'a tick runs late on a server that has restarted',
+    violation: 'ran twice',
+    scenario: 'late-ticks',
+    patches: [
+      {
+        file: 'jobs/records/supervision/late-tick-starter.ts',
+        find: 'if (serverSinceMs !== undefined)',
+        replace: 'if (serverSinceMs !== undefined) return false;\nif (false)',
+      },
+    ],
+  },
+  {
+    name: 'a tick runs late although its record has been seen',
+    violation: 'ran twice',
+    scenario: 'late-ticks',
+    patches: [
+      {
+        file: 'jobs/records/supervision/late-tick-starter.ts',
+        find: 'if (tickMs <= (this.seenMs',
+        replace: 'if (false && tickMs <= (this.seenMs',
+      },
+    ],
+  },
+  {
+    name: 'a tick runs late although a failover may have lost its record',
+    violation: 'ran twice',
+    scenario: 'late-ticks',
+    patches: [
+      {
+        file: 'jobs/records/supervision/late-tick-starter.ts',
+        find: 'return lastBeatBeforeGapMs -',
+        replace: 'return false && lastBeatBeforeGapMs -',
+      },
+    ],
+  },
+  {
+    name: 'a renamed job runs late what the old leader has run',
+    violation: 'ran twice',
+    scenario: 'late-ticks',
+    patches: [
+      {
+        file: 'jobs/records/supervision/late-tick-starter.ts',
+        find: 'this.leaders.leaderWithout(job, tickMs) === undefined &&',
+        replace: '',
+      },
+    ],
+  },
+  {
+    name: 'the only instance runs a tick without a record',
+    violation: 'ran twice',
+    scenario: 'late-ticks',
+    patches: [
+      {
+        file: 'jobs/records/run-starter.ts',
+        find: 'return isContested && (membership',
+        replace: 'return isContested && this.parts.logs.replicas.all.length > 1 && (membership',
+      },
+    ],
+  },
+  {
+    name: 'a new shard count does not wait for the old owners',
+    violation: 'a row has two owners',
+    scenario: 'late-ticks',
+    patches: [
+      { file: 'sharding/shard-members.ts', find: 'return firstOther < 0 ?', replace: 'return true ?' },
+    ],
+  },
+  {
+    name: 'a new shard count repeats the tick of the old one',
+    violation: 'ran twice',
+    scenario: 'late-ticks',
+    patches: [
+      { file: 'jobs/records/supervision/shard-completer.ts', find: '?.of ?? of', replace: '?.other ?? of' },
+      {
+        file: 'jobs/records/state/shard-progress.ts',
+        find: 'if (own?.shards && progress',
+        replace: 'if (false && progress',
+      },
+    ],
+  },
+  {
+    name: 'a tick whose record has left the history counts as missed',
+    violation: 'and was reported',
+    scenario: 'delayed-ticks',
+    patches: [{ file: 'jobs/records/supervision/missed-ticks.ts', find: '...evictedTicks', replace: '' }],
   },
   {
     name: 'an unconfirmed claim that has arrived hides its tick',

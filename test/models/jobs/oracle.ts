@@ -147,7 +147,8 @@ class Oracle {
     const { cause, fromMs } = run;
     if (fromMs < tickOf(run)) yield 'ran early';
     if (cause === 'manual' && run.attempt > 1 && !reruns.has(run.id)) yield 'was rerun unasked';
-    if (cause === 'misfire' && misfire === 'skip') yield 'was caught up against its options';
+    const mayCatchUp = misfire === undefined ? spec.kind === 'stored' : misfire !== 'skip';
+    if (cause === 'misfire' && !mayCatchUp) yield 'was caught up against its options';
     // a run that waits for its turn hears of the pause only with a heartbeat, which `progress.ts` checks
     const isPaused = pauses.some(
       (pause) => pause.fromMs < fromMs && fromMs < pause.toMs && !this.mayHaveWaited(run, pause.fromMs),

@@ -24,8 +24,8 @@ export const EVENTS = [
   'change',
   'remove',
 ] as const;
-/** `stall` occurs only in plans that name it. */
-export type EventName = (typeof EVENTS)[number] | 'stall';
+/** `stall` and `deployInOutage` occur only in plans that name them. */
+export type EventName = (typeof EVENTS)[number] | 'stall' | 'deployInOutage';
 
 type Choices<T> = readonly [T, ...T[]];
 
@@ -102,7 +102,11 @@ export function planOf(seed: number): Plan {
     const all = isPeriodic ? periods : overrides;
     if (!isOncePerTick(kind)) return { name, kind, options: {}, schedules: [random.pick(all)] };
     const options = {
-      misfire: random.pick(['skip', 'last', 'all'] as const),
+      ...random.pick<JobOptions>([
+        seed % 3 === 0 ? { misfire: 'skip' } : {},
+        { misfire: 'last' },
+        { misfire: 'all' },
+      ]),
       overlap: random.pick(['allow', 'allow', 'skip', 'queue'] as const),
       ...random.pick<JobOptions>([{}, { onCrash: 'retry' }, { retry: { times: 2, backoff: 4_000 } }]),
       ...(after !== undefined && kind !== 'stored' && { after }),
@@ -250,6 +254,19 @@ export function backlogsPlanOf(seed: number): Plan {
     jobs: [{ ...fitting({ name: 'Main.run', kind, options: { overlap }, schedules }), minRunMs: 2_000 }],
     events: ['outage', 'outage', 'togglePause', 'togglePause', 'cancel', 'cancel', 'rollOut'],
     cutMs: [30_000, 45_000],
+  };
+}
+
+/** A job that is so frequent that the ticks of one outage replace its whole history. */
+export function delayedTicksPlanOf(seed: number): Plan {
+  const kind = seed % 2 === 0 ? 'cron' : 'registered';
+  const schedules = [{ cron: '*/2 * * * * *', timeZone: 'UTC' }] as const;
+  return {
+    ...slowShardsPlanOf(seed),
+    store: 'memory',
+    jobs: [{ name: 'Main.run', kind, options: {}, schedules, maxRunMs: 0 }],
+    events: ['deployInOutage', 'exit', 'exit', 'trigger'],
+    cutMs: [50_000, 60_000],
   };
 }
 

@@ -1,7 +1,9 @@
+import { simulateLateTicks } from './late-ticks/simulation.js';
 import { simulateOneOffs } from './one-off/simulation.js';
 import {
   backlogsPlanOf,
   blockingPlanOf,
+  delayedTicksPlanOf,
   droppedRetriesPlanOf,
   longPartitionsPlanOf,
   networkPlanOf,
@@ -21,6 +23,10 @@ export const SCENARIOS = {
    * data, or be reported.
    */
   'one-offs': simulateOneOffs,
+  /** Puts a restart, crash, loss of data or changed release around each tick of a job with the default options. */
+  'late-ticks': simulateLateTicks,
+  /** Lets a new instance run the current ticks just before an old one runs those that an outage has delayed. */
+  'delayed-ticks': (seed: number) => simulate(seed, delayedTicksPlanOf(seed)),
   /** Lets runs hang undisturbed. */
   blocking: (seed: number) => simulate(seed, blockingPlanOf(seed)),
   /** Removes, cancels, pauses and resumes a job while its retries are pending. */

@@ -146,6 +146,16 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
     return this.cut('outage', this.live);
   }
 
+  /** A new instance reaches the server just before the others do again. */
+  async deployInOutage(): Promise<boolean> {
+    if (this.live.length > 1) return false;
+    await this.cut('outage', this.live.slice(), async () => {
+      await this.deploy();
+      await this.pass(4_000);
+    });
+    return true;
+  }
+
   /** If the instances disagree, the model cannot tell whose schedule is in force afterwards. */
   async partition(): Promise<boolean> {
     if (this.live.length === 1 || this.plan.hasReleases) return false;
@@ -365,7 +375,11 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
   }
 
   /** An instance that is cut off can follow only the admin actions that it has heard of, so they get time to spread. */
-  private async cut(title: string, instances: readonly Instance[]): Promise<void> {
+  private async cut(
+    title: string,
+    instances: readonly Instance[],
+    beforeEnd?: () => Promise<void>,
+  ): Promise<void> {
     await this.pass(HEARTBEAT_MS);
     const ms = this.random.integer(...(this.plan.cutMs ?? ([500, 45_000] as const)));
     this.seen.cuts.push({ fromMs: Date.now(), toMs: Date.now() + ms });
@@ -378,6 +392,8 @@ class Simulation implements Record<EventName, (job: ScheduleRules) => Promise<bo
       if (fault === 'one-sided') instance.network.conditions = NO_RESPONSES;
       else instance.cut(fault);
     await this.pass(ms);
+    await beforeEnd?.();
+    if (beforeEnd) disturbance.toMs = Date.now() + HEARTBEAT_MS;
     for (const instance of instances) instance.heal();
     this.restore(instances);
     await this.pass(CLAIM_RETRY_MS);

@@ -85,7 +85,7 @@ function Rules({ retry, overlap, misfire, atMostMs }: JobRules): JSX.Element {
     <>
       <Fact name="Retry">{retryLabel(retry)}</Fact>
       <Fact name="Overlap">{OVERLAPS[overlap] ?? overlap}</Fact>
-      <Fact name="Misfire">{misfire}</Fact>
+      <Fact name="Misfire">{misfire ?? 'last, if under 5 min late'}</Fact>
       {atMostMs !== undefined && <Fact name="Time limit">{exactDuration(atMostMs)}</Fact>}
     </>
   );

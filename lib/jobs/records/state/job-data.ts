@@ -54,6 +54,8 @@ export interface JobData {
   settledTicks?: readonly number[];
   /** Ranges that `accountedMs` passes over without checking their ticks, such as the time just before a pause. */
   unaudited?: TimeRange[];
+  /** The ticks whose records left the history before the audit reached them. */
+  evictedTicks?: readonly number[] | undefined;
   /** The latest tick that an instance without records has run. */
   unrecordedMs?: number;
   /** The latest `handoff` entry. If a compaction loses it, its ticks are reported as missed. */

@@ -1,7 +1,7 @@
 /** The stored entry types of a job's log. */
 import type { JobPlan } from '../../definitions/job-plan.js';
 import type { RunRequest } from '../../definitions/run-request.js';
-import type { JobReason } from './run-reasons.js';
+import type { ForeignLeader, JobReason } from './run-reasons.js';
 
 /**
  * The outcome of a run. `died`: its instance stopped sending heartbeats. `skipped`: something, such as a held
@@ -82,6 +82,8 @@ export type JobEntry =
       readonly isPartial?: true;
       /** Whether other ticks lie between the lost ones. */
       readonly hasGaps?: true;
+      /** The election group whose leader did not have the job, and that leader. */
+      readonly foreignLeader?: ForeignLeader;
       /** The latest of the ticks that an instance without records has run. */
       readonly unrecordedMs?: number;
       readonly by: string;

@@ -15,6 +15,7 @@ export const RETAINED_RUNS = 20;
 const RETAINED_FAILURES = 10;
 const MAX_UNAUDITED = 20;
 const MAX_EVICTED = 100;
+const MAX_EVICTED_TICKS = 500;
 /** Tick locks are kept for at least this long. */
 export const MIN_KEEP_MS = 60_000;
 /** Manual requests within this time are merged. */
@@ -61,6 +62,15 @@ export class JobState {
   get cursorMs(): number {
     const { plan, accountedMs, nextMs = Infinity } = this.state;
     return plan?.previous ? Math.min(accountedMs, nextMs - 1) : accountedMs;
+  }
+
+  /** Whether the audit has yet to check a tick. */
+  isUnaudited(tickMs: number): boolean {
+    const { unaudited = [] } = this.state;
+    return (
+      tickMs > this.cursorMs ||
+      unaudited.some(({ afterMs, untilMs }) => afterMs < tickMs && tickMs <= untilMs)
+    );
   }
 
   run(id: string): StoredRun | undefined {
@@ -439,6 +449,18 @@ export class JobState {
     const failures = ended.filter(({ outcome }) => outcome !== 'done' && outcome !== 'skipped');
     const kept = new Set([...ended.slice(-RETAINED_RUNS), ...failures.slice(-RETAINED_FAILURES)]);
     this.state.runs = runs.filter((one) => one.outcome === undefined || kept.has(one));
+    this.noteEvicted(ended.filter((one) => !kept.has(one)));
+  }
+
+  /**
+   * Keeps the ticks of discarded records until they are audited, or they would look missed. After an outage, the runs
+   * of delayed ticks can replace the whole history within a second.
+   */
+  private noteEvicted(discarded: readonly StoredRun[]): void {
+    const { state } = this;
+    const ticks = discarded.filter((run) => !isTriggered(run)).map(({ tickMs }) => tickMs);
+    const open = [...new Set([...(state.evictedTicks ?? []), ...ticks])].filter((ms) => this.isUnaudited(ms));
+    state.evictedTicks = open.length > 0 ? open.slice(-MAX_EVICTED_TICKS) : undefined;
   }
 }
 

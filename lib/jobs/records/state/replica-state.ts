@@ -17,6 +17,8 @@ export type ReplicaEntry =
       readonly version?: string;
       /** When it first joined, in case it has been forgotten since. */
       readonly sinceMs?: number;
+      /** The identity of the server's process. Only Redis adds it, because it can lose confirmed writes by default. */
+      readonly server?: string;
     }
   | { readonly type: 'gone'; readonly replica: string };
 
@@ -40,6 +42,8 @@ export interface ReplicaInfo {
 interface ReplicaData {
   replicas: Record<string, Replica>;
   sets: (readonly string[])[];
+  /** The latest `server` of a heartbeat, and the time of the first one with it. */
+  server?: { readonly id: string; readonly sinceMs: number };
 }
 
 /** An instance with its jobs. */
@@ -74,6 +78,11 @@ export class ReplicaState {
 
   get snapshot(): string {
     return asciiJson(this.state);
+  }
+
+  /** Since when one process has served the heartbeats, so that no restart or failover has lost a write. */
+  get serverSinceMs(): number | undefined {
+    return this.state.server?.sinceMs;
   }
 
   isLive(replica: string, nowMs: number): boolean {
@@ -118,6 +127,8 @@ export class ReplicaState {
     const { replica } = entry;
     if (entry.type === 'gone') delete state.replicas[replica];
     if (entry.type !== 'alive') return;
+    if (entry.server !== undefined && entry.server !== state.server?.id)
+      state.server = { id: entry.server, sinceMs: atMs };
     const known = state.replicas[replica];
     const set = entry.jobs ? internSet(state, entry.jobs) : known?.set;
     // the instance was pruned, and will announce its jobs again

@@ -73,6 +73,12 @@ export const DROPPED = explain(
   'It was still waiting for an earlier run when its instance shut down.',
 );
 
+/** An instance that leads the election group of a job, and does not have that job. */
+export interface ForeignLeader {
+  readonly identity: string;
+  readonly group: string;
+}
+
 /** Ticks that share one `missed` record. */
 export interface MissedTicks {
   /** Their number. */
@@ -83,6 +89,8 @@ export interface MissedTicks {
   readonly isPartial?: true;
   /** Whether other ticks lie between them. */
   readonly hasGaps?: true;
+  /** The leader at the time of the latest one, if that is the cause. */
+  readonly foreignLeader?: ForeignLeader;
 }
 
 /** The ticks that a `missed` record stands for, up to its own. */
@@ -151,8 +159,13 @@ export function explainCancelled(by: string): Explanation {
 }
 
 export function explainMissed(ticks: MissedTicks): Explanation & MissedRange {
-  const { lost, latestMs, firstMs = latestMs } = ticks;
-  return { reason: 'not-started', error: missedText(ticks), missedTicks: lost, missedSinceMs: firstMs };
+  const { lost, latestMs, firstMs = latestMs, foreignLeader } = ticks;
+  const error = missedText(ticks) + (foreignLeader ? ` ${foreignLeaderText(foreignLeader)}` : '');
+  return { reason: 'not-started', error, missedTicks: lost, missedSinceMs: firstMs };
+}
+
+export function foreignLeaderText({ identity, group }: ForeignLeader): string {
+  return `${identity} leads "${group}" and does not have this job. Unless a deployment is replacing that instance, two applications share the election; give each its own group name in @LeaderOnly, @OnElected and LeaderGuard. Or only some instances apply its schedule, as with a condition on a PM2 worker's ID; schedule it on all of them, or set leadership: { candidate: false } on the others.`;
 }
 
 /** For ticks that were unaccounted for when the lock server lost its data. */

@@ -76,7 +76,7 @@ export function withSettledTicks(
 }
 
 export function hasShardsLeft({ of, started, done }: ShardProgress): boolean {
-  return started !== undefined && (parseMask(started) | parseMask(done)) !== allShards(of);
+  return started !== undefined && (allShards(of) & ~(parseMask(started) | parseMask(done))) !== 0n;
 }
 
 /**
@@ -88,6 +88,8 @@ export function startedShards(history: ShardHistory, tickMs: number, own?: Shard
   const { parts, runs, orders = [], settledTicks } = history;
   if (!own && settledTicks?.includes(tickMs)) return -1n;
   const progress = parts.find((one) => one.tickMs === tickMs);
+  // The shards of another count cover the same rows, so a tick stays with the count that has started it.
+  if (own?.shards && progress && progress.of !== own.shards[0]) return -1n;
   const end = own ? runs.indexOf(own) : Infinity;
   let mask = parseMask(progress?.done) | (own ? 0n : parseMask(progress?.started));
   for (const [at, run] of runs.entries())

@@ -1,7 +1,10 @@
 import type { JobDefinition } from '../../definitions/job-definition.js';
+import { wallNowMs } from '../../wall-clock.js';
 import { UNLISTED } from '../job-log-store.js';
 import type { RunRecorder } from '../run-recorder.js';
 import { replicaName } from '../state/run-id.js';
+import { foreignLeaderText, type ForeignLeader } from '../state/run-reasons.js';
+import { SETTLE_MS } from './missed-ticks.js';
 import type { SupervisorHost } from './supervisor-host.js';
 import { groupMemberOf, type UnrecordedRuns } from './unrecorded-runs.js';
 import { WarnOnce } from '../../../common/errors/warn-once.js';
@@ -21,10 +24,20 @@ interface Election {
   lackingSinceMs?: number | undefined;
 }
 
-/** Warns of leader-only jobs that run nowhere, because applications with different jobs share their election group. */
+/** The latest leader that did not have a job. */
+interface Absence extends ForeignLeader {
+  /** When it was first seen not to lead any more. */
+  untilMs: number;
+}
+
+/**
+ * Finds leader-only jobs that run nowhere, because instances with different jobs share their election group. It warns of
+ * them, and knows the cause of their missed ticks.
+ */
 export class ForeignLeaderDetector {
   /** By the key of the leader lock. */
   private readonly elections = new Map<string, Election>();
+  private readonly absences = new WeakMap<JobDefinition, Absence>();
   private readonly warned = new WarnOnce();
 
   constructor(
@@ -33,16 +46,29 @@ export class ForeignLeaderDetector {
     private readonly unrecorded: UnrecordedRuns,
   ) {}
 
+  /** The leader that did not have the job, if one has led at or after the tick. */
+  leaderWithout(job: JobDefinition, tickMs: number): ForeignLeader | undefined {
+    const absence = this.absences.get(job);
+    return absence && tickMs <= absence.untilMs
+      ? { identity: absence.identity, group: absence.group }
+      : undefined;
+  }
+
   /** Call after each heartbeat. */
   async check(): Promise<void> {
+    const { isStarting } = this.recorder.membership;
     const jobs = this.host.registry.all.filter(
-      (job) =>
-        job.election !== undefined && job.plan.pattern !== 'once' && !this.warned.isSuppressed(job.name),
+      ({ election, plan }) => election !== undefined && plan.pattern !== 'once',
     );
-    for (const key of new Set(jobs.flatMap(({ groupKey }) => groupKey ?? []))) {
-      const waiting = jobs.filter((job) => job.groupKey === key && job.isStarted() && !job.isMine());
-      if (waiting.length === 0) this.elections.delete(key);
-      else await this.checkElection(key, waiting);
+    // A deployment can end the old leader before the timers of this instance have started.
+    const isWaiting = (job: JobDefinition): boolean => (job.isStarted() ? !job.isMine() : isStarting);
+    for (const [key = '', group] of Map.groupBy(jobs, ({ groupKey }) => groupKey)) {
+      const waiting = group.filter(isWaiting);
+      if (waiting.length > 0) await this.checkElection(key, waiting);
+      else {
+        this.elections.delete(key);
+        for (const job of group) this.endAbsence(job);
+      }
     }
   }
 
@@ -50,29 +76,58 @@ export class ForeignLeaderDetector {
     const { logs, membership } = this.recorder;
     const { replicas, nowMs } = logs;
     const election = this.elections.getOrInsertComputed(key, () => ({ polledMs: nowMs - SUSPECT_POLL_MS }));
-    const { live } = membership;
-    const isSuspect = jobs.some(({ name }) => replicas.withJob(name, nowMs).length < live.length);
-    if (nowMs - election.polledMs < (isSuspect ? SUSPECT_POLL_MS : IDLE_POLL_MS)) return;
+    if (nowMs - election.polledMs < this.pollIntervalOf(jobs)) return;
     election.polledMs = nowMs;
     const holder = (await this.host.inspect(key))?.holders.find(({ state }) => state === undefined);
     const leader = holder && groupMemberOf(holder.owner);
-    // instances can share an identity, so the leader is one of these
-    const candidates = live.filter((one) => one !== this.recorder.replica && replicaName(one) === leader);
+    // Instances can share an identity, so the leader is one of these. It can be this one until the timers have started.
+    const isOwn = (one: string): boolean =>
+      one === this.recorder.replica && jobs.every((job) => job.isStarted());
+    const candidates = replicas.all
+      .map(({ replica }) => replica)
+      .filter((one) => replicaName(one) === leader && !isOwn(one));
     // a recordless instance runs its jobs without heartbeats
     const isKnown = leader !== undefined && (candidates.length > 0 || !this.unrecorded.mayHaveRecordless);
+    // a leader that has crashed holds the lock for longer than it counts as live
     const lacking = jobs.filter(
-      ({ name }) => isKnown && !replicas.withJob(name, nowMs).some((one) => candidates.includes(one)),
+      ({ name }) => isKnown && !replicas.withJob(name, 0).some((one) => candidates.includes(one)),
     );
+    // a leader without heartbeats may only be starting or exiting, so one poll proves nothing
+    const isCertain = candidates.length > 0 || election.lackingSinceMs !== undefined;
     election.lackingSinceMs = lacking.length > 0 ? (election.lackingSinceMs ?? nowMs) : undefined;
+    for (const job of jobs)
+      if (leader !== undefined && isCertain && lacking.includes(job))
+        this.absences.set(job, { identity: leader, group: job.election ?? '', untilMs: Infinity });
+      else this.endAbsence(job);
+    const unreported = lacking.filter((job) => job.isStarted() && !this.warned.isSuppressed(job.name));
     const lackingMs = nowMs - (election.lackingSinceMs ?? nowMs);
-    if (lackingMs < OTHER_APPLICATION_MS || !membership.isSettled) return;
+    if (unreported.length === 0 || lackingMs < OTHER_APPLICATION_MS || !membership.isSettled) return;
     if (lackingMs < DEPLOYMENT_MS && !(await this.declaresOtherJobs(candidates))) return;
-    for (const job of lacking) {
-      this.warned.markIfNew(job.name);
-      this.host.context.log.warn(
-        `${job.name} runs on no instance: ${leader} leads "${job.election}" and does not have this job. Unless a deployment is replacing that instance, two applications share the election; give each its own group name in @LeaderOnly, @OnElected and LeaderGuard. Or only some instances apply its schedule, as with a condition on a PM2 worker's ID; schedule it on all of them.`,
-      );
+    for (const job of unreported) {
+      const absence = this.absences.get(job);
+      if (absence && this.warned.markIfNew(job.name))
+        this.host.context.log.warn(`${job.name} runs on no instance: ${foreignLeaderText(absence)}`);
     }
+  }
+
+  /** The leader is read at each heartbeat while a tick is overdue, so that its report can name the cause. */
+  private pollIntervalOf(jobs: readonly JobDefinition[]): number {
+    const { logs, membership } = this.recorder;
+    const { replicas, nowMs } = logs;
+    const isOverdue = (job: JobDefinition): boolean => {
+      const { nextMs = Infinity, paused } = logs.job(job.name).data;
+      return !paused && job.isStarted() && nextMs <= nowMs - SETTLE_MS;
+    };
+    if (jobs.some(isOverdue)) return 0;
+    const { live } = membership;
+    return jobs.some(({ name }) => replicas.withJob(name, nowMs).length < live.length)
+      ? SUSPECT_POLL_MS
+      : IDLE_POLL_MS;
+  }
+
+  private endAbsence(job: JobDefinition): void {
+    const absence = this.absences.get(job);
+    if (absence?.untilMs === Infinity) absence.untilMs = wallNowMs();
   }
 
   /** Registered jobs do not count, because they may differ between the instances of one application. */

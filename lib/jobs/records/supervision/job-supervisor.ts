@@ -16,6 +16,7 @@ import { DroppedRetryReporter } from './dropped-retry-reporter.js';
 import { FailureCountHandoff } from './failure-count-handoff.js';
 import { ForeignLeaderDetector } from './foreign-leader-detector.js';
 import { JobSelector } from './job-selector.js';
+import { LateTickStarter } from './late-tick-starter.js';
 import { GRACE_MS } from './missed-ticks.js';
 import { OrphanDetector } from './orphan-detector.js';
 import { PendingRuns } from './pending-runs.js';
@@ -56,6 +57,7 @@ export class JobSupervisor {
   private readonly unrecorded: UnrecordedRuns;
   private readonly stops: StoppedTimers;
   private readonly leaders: ForeignLeaderDetector;
+  private readonly late: LateTickStarter;
   private readonly auditor: TickAuditor;
   private readonly crashes: CrashDetector;
   private readonly shards: ShardCompleter;
@@ -84,8 +86,18 @@ export class JobSupervisor {
     this.stops = new StoppedTimers(recorder);
     this.leaders = new ForeignLeaderDetector(host, recorder, unrecorded);
     this.crashes = new CrashDetector(host, recorder, unrecorded, failures);
-    this.shards = new ShardCompleter(host, recorder, unrecorded, failures);
-    this.auditor = new TickAuditor(host, recorder, unrecorded, failures, this.stops, this.shards);
+    this.late = new LateTickStarter(host, recorder, unrecorded, this.leaders);
+    this.shards = new ShardCompleter(host, recorder, unrecorded, failures, this.late);
+    this.auditor = new TickAuditor(
+      host,
+      recorder,
+      unrecorded,
+      failures,
+      this.stops,
+      this.shards,
+      this.late,
+      this.leaders,
+    );
     this.pending = new PendingRuns(host, recorder, unrecorded, failures, this.shards);
     this.orphans = new OrphanDetector(host, recorder, failures);
     this.droppedRetries = new DroppedRetryReporter(host, recorder);
@@ -205,6 +217,7 @@ export class JobSupervisor {
     void this.host.onHeartbeat();
     const jobs = [...new Set([...active, ...changed])];
     this.dependencies = new Set(jobs.flatMap(({ policy }) => policy.after ?? []));
+    await this.leaders.check().catch((error: unknown) => this.warn('the leaders', error));
     const pass = this.passOf(jobs);
     let nextMs = membership.nextBeatMs;
     for (const [index, job] of jobs.entries()) {
@@ -219,7 +232,6 @@ export class JobSupervisor {
     await membership.announceStoredJobs().catch((error: unknown) => this.warn('stored jobs', error));
     await this.droppedRetries.report().catch((error: unknown) => this.warn('dropped retries', error));
     await this.counts.countClaimed().catch((error: unknown) => this.warn('interrupted runs', error));
-    await this.leaders.check().catch((error: unknown) => this.warn('the leaders', error));
     if ((hasNewMembers || this.sweeper.isScanDue) && (await this.orphans.scan())) this.sweeper.scan();
     await this.orphans.reportDue();
     await this.sweeper.sweep().catch((error: unknown) => this.warn('unused jobs', error));
@@ -257,6 +269,7 @@ export class JobSupervisor {
     await schedules.reconcile(job);
     if (logs.job(job.name).data.unusedSinceMs !== undefined) await logs.add(job.name, { type: 'used' });
     this.checkConfiguration(job);
+    this.late.observe(job);
     if (this.selector.isNew(job)) this.joinTick(job, lastStarts);
     for (const run of logs.job(job.name).data.runs) {
       if (run.outcome !== undefined) continue;
@@ -282,7 +295,8 @@ export class JobSupervisor {
     const { logs, schedules, replica } = this.recorder;
     const state = logs.job(job.name);
     const { plan, paused } = state.data;
-    if (!job.isOncePerTick || !plan?.isOncePerTick || paused) return;
+    // without `misfire`, the `LateTickStarter` fires it
+    if (job.policy.misfire === undefined || !plan?.isOncePerTick || paused) return;
     const tickMs = schedules.timeline(job)(state.cursorMs) ?? Infinity;
     const nowMs = wallNowMs();
     if (tickMs > nowMs || nowMs - (lastStarts.get(tickMs) ?? 0) > GRACE_MS - HEARTBEAT_MS) return;

@@ -36,8 +36,12 @@ export function accountOf(
   /** Whether a tick was left out on purpose. */
   isExcused: (tickMs: number) => boolean,
 ): TickAccount {
-  const { runs, orders, parts, settledTicks = [] } = state.data;
-  const known = new Set([...[...runs, ...orders, ...parts].map(({ tickMs }) => tickMs), ...settledTicks]);
+  const { runs, orders, parts, settledTicks = [], evictedTicks = [] } = state.data;
+  const known = new Set([
+    ...[...runs, ...orders, ...parts].map(({ tickMs }) => tickMs),
+    ...settledTicks,
+    ...evictedTicks,
+  ]);
   // one record covers all missed ticks before it
   const reported = runs.filter(
     ({ outcome, tickMs, shards }) => outcome === 'missed' && !shards && tickMs <= range.untilMs,

@@ -10,6 +10,7 @@ import { isTriggered, runId } from '../state/run-id.js';
 import { explain } from '../state/run-reasons.js';
 import { hasShardsLeft, storedShards } from '../state/shard-progress.js';
 import type { DetectedFailures } from './detected-failures.js';
+import type { LateTickStarter } from './late-tick-starter.js';
 import { GRACE_MS, SETTLE_MS } from './missed-ticks.js';
 import type { SupervisorHost } from './supervisor-host.js';
 import type { UnrecordedRuns } from './unrecorded-runs.js';
@@ -18,6 +19,8 @@ import type { UnrecordedRuns } from './unrecorded-runs.js';
 interface OpenTick {
   readonly tickMs: number;
   readonly isManual: boolean;
+  /** The number of shards with which it has started, which may be that of another release. */
+  readonly of: number;
   readonly left: bigint;
   readonly ageMs: number;
 }
@@ -36,13 +39,14 @@ export class ShardCompleter {
     private readonly recorder: RunRecorder,
     private readonly unrecorded: UnrecordedRuns,
     private readonly failures: DetectedFailures,
+    private readonly late: LateTickStarter,
   ) {}
 
   /**
    * Runs or reports the leftover shards of each tick. The tick's age decides:
    *
    * - Below `SETTLE_MS`, a scheduled tick is left alone, because its runs may not be recorded yet.
-   * - Below `windowMs`, this instance runs the shards that it owns.
+   * - Below `windowMs`, this instance runs the shards that it owns. So it does for as long as the whole tick may run late.
    * - For one more heartbeat nothing happens, so that a run that started at the last moment is not also reported.
    * - After that, the shards are reported as missed.
    */
@@ -52,15 +56,18 @@ export class ShardCompleter {
     const windowMs = windowMsOf(shards);
     const due: number[] = [];
     for (const tick of open) {
-      const own = tick.left & shards.owned();
+      const own = tick.of === shards.of ? tick.left & shards.owned() : 0n;
+      const mayRunLate =
+        !tick.isManual && tick.left === allShards(tick.of) && this.late.mayRun(job, tick.tickMs);
+      const endMs = mayRunLate ? Infinity : windowMs;
       // An instance without records may have run the tick, or the job's timer was stopped at the time.
       const needsNoRun =
         !tick.isManual && (this.unrecorded.mayHaveRun(tick.tickMs) || job.wasStopped(tick.tickMs));
       if (needsNoRun) continue;
-      if (tick.ageMs >= windowMs + HEARTBEAT_MS) await this.report(job, shards, tick);
-      else if (tick.ageMs >= windowMs || own === 0n) continue;
+      if (tick.ageMs >= endMs + HEARTBEAT_MS) await this.report(job, tick);
+      else if (tick.ageMs >= endMs || own === 0n) continue;
       else if (tick.isManual) await this.requestRest(job, shards, tick);
-      else if (tick.ageMs >= SETTLE_MS) {
+      else if (wallNowMs() - tick.tickMs >= SETTLE_MS) {
         const skipped = await this.skipBusy(job, shards, tick, own);
         if ((own & ~skipped) !== 0n) due.push(tick.tickMs);
       }
@@ -105,18 +112,15 @@ export class ShardCompleter {
    */
   private openTicks(job: JobDefinition, { of }: JobShards): OpenTick[] {
     const { logs, schedules, declined } = this.recorder;
-    const { cursorMs, data } = logs.job(job.name);
-    const { plan, paused, parts, runs, unaudited = [] } = data;
-    // A declined tick counts only while the log has not accounted for it. That excludes the ticks of a pause, because
-    // resuming the job moves the cursor past them.
-    const isUnaccounted = (ms: number): boolean =>
-      ms > cursorMs || unaudited.some(({ afterMs, untilMs }) => afterMs < ms && ms <= untilMs);
+    const state = logs.job(job.name);
+    const { plan, paused, parts, runs } = state.data;
     // Maps the time of each candidate to whether it was triggered manually.
     const ticks = new Map<number, boolean>();
+    // A declined tick counts only while the log has not accounted for it. That excludes the ticks of a pause, because
+    // resuming the job moves the cursor past them.
     for (const { tickMs } of declined.of(job))
-      if (tickMs < (paused?.atMs ?? Infinity) && isUnaccounted(tickMs)) ticks.set(tickMs, false);
-    for (const part of parts)
-      if (part.of === of && hasShardsLeft(part)) ticks.set(part.tickMs, part.isTriggered === true);
+      if (tickMs < (paused?.atMs ?? Infinity) && state.isUnaudited(tickMs)) ticks.set(tickMs, false);
+    for (const part of parts) if (hasShardsLeft(part)) ticks.set(part.tickMs, part.isTriggered === true);
     // A snapshot of 0.1 does not list the started shards, so they must be read from its runs. The history keeps only
     // the latest runs, and a tick whose runs may have left it cannot be judged.
     const oldestMs =
@@ -126,13 +130,15 @@ export class ShardCompleter {
     const nowMs = Math.min(logs.nowMs, wallNowMs());
     const open: OpenTick[] = [];
     for (const [tickMs, isManual] of ticks) {
-      const left = allShards(of) & ~this.recorder.startedShards(job, tickMs);
+      const count = parts.find((part) => part.tickMs === tickMs)?.of ?? of;
+      const left = allShards(count) & ~this.recorder.startedShards(job, tickMs);
       // A scheduled tick counts only if it belongs to the schedule, and the job was already checked for missed ticks.
       const isDue = (): boolean =>
         tickMs > (plan?.auditedSinceMs ?? Infinity) && schedules.timeline(job)(tickMs - 1) === tickMs;
-      // The age of a triggered run counts from its first recorded start, and that of a tick from its scheduled time.
-      const sinceMs = isManual ? (runs.find((run) => run.tickMs === tickMs)?.beganMs ?? tickMs) : tickMs;
-      if (left !== 0n && (isManual || isDue())) open.push({ tickMs, isManual, left, ageMs: nowMs - sinceMs });
+      // The age counts from the first recorded start, so that all owners can join a tick that has started late.
+      const sinceMs = runs.find((run) => run.tickMs === tickMs)?.beganMs ?? tickMs;
+      if (left !== 0n && (isManual || isDue()))
+        open.push({ tickMs, isManual, of: count, left, ageMs: nowMs - sinceMs });
     }
     // A declined tick must be remembered here only while none of its shards has started. After that, the log tracks it.
     for (const { tickMs } of declined.of(job))
@@ -205,11 +211,7 @@ export class ShardCompleter {
   }
 
   /** Records the leftover shards as missed, and reports them. */
-  private async report(
-    job: JobDefinition,
-    { of }: JobShards,
-    { tickMs, isManual, left }: OpenTick,
-  ): Promise<void> {
+  private async report(job: JobDefinition, { tickMs, isManual, of, left }: OpenTick): Promise<void> {
     const { logs, replica } = this.recorder;
     const id = runId(job.name, tickMs, 1, isManual ? 'rest~manual' : 'rest');
     const atMs = Math.floor(logs.nowMs);

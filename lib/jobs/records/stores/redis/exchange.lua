@@ -13,14 +13,23 @@ local time = call('TIME')
 local now = time[1] .. string.sub('00' .. math.floor(time[2] / 1000), -3)
 
 if ARGV[2] ~= '' then
-  local name = ARGV[2]
+  local name, entry = ARGV[2], ARGV[3]
+  -- A restart or a failover can lose writes, so each heartbeat names the server's process. A server that hides its
+  -- identity looks new each time.
+  if name == '~replicas' then
+    local info = redis.pcall('INFO', 'server')
+    local id = type(info) == 'string' and string.match(info, 'run_id:(%x%x%x%x%x%x%x%x)')
+    entry = string.sub(entry, 1, -2) .. ',"server":"' .. (id or now) .. '"}'
+  end
+  -- A full server accepts PEXPIRE, and then every further write of the script. Compaction bounds the logs.
+  call('PEXPIRE', key, ARGV[1])
   local stored = call('HMGET', key, 'n:' .. name, 't:' .. name)
   local tail = stored[2] or ''
   if ARGV[4] ~= '' and (stored[1] or '0') == ARGV[6] then
     tail = string.sub(tail, ARGV[7] + 1)
     call('HSET', key, 'n:' .. name, ARGV[6] + 1, 'b:' .. name, ARGV[4])
   end
-  call('HSET', key, 't:' .. name, tail .. now .. ' ' .. ARGV[3] .. '\n')
+  call('HSET', key, 't:' .. name, tail .. now .. ' ' .. entry .. '\n')
   call('PEXPIRE', key, ARGV[1])
 end
 

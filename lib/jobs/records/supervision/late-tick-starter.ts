@@ -1,0 +1,107 @@
+import type { JobDefinition } from '../../definitions/job-definition.js';
+import { isSameSchedule } from '../../definitions/job-plan.js';
+import { MAX_LATENESS_MS } from '../../rules/misfire-rule.js';
+import { wallNowMs } from '../../wall-clock.js';
+import { HEARTBEAT_MS } from '../membership.js';
+import type { RunRecorder } from '../run-recorder.js';
+import { latestTickOf } from '../state/job-state.js';
+import type { ForeignLeaderDetector } from './foreign-leader-detector.js';
+import { GRACE_MS, SETTLE_MS } from './missed-ticks.js';
+import type { SupervisorHost } from './supervisor-host.js';
+import type { UnrecordedRuns } from './unrecorded-runs.js';
+
+/** A tick that this instance has fired late. */
+interface LateCall {
+  readonly tickMs: number;
+  /** By the wall clock. */
+  readonly firedMs: number;
+}
+
+/**
+ * Runs the latest tick of a job without `misfire`, if a restart, a change of leader or an outage has left it unstarted.
+ *
+ * The tick is fired as its timer would have fired it, and is not queued as a catch-up. It therefore has the same claim as
+ * a timely call, which it cannot repeat, and the next tick waits for it like for any late run.
+ */
+export class LateTickStarter {
+  /** The latest tick whose record this instance has seen. It outlasts a server that returns with older data. */
+  private readonly seenMs = new WeakMap<JobDefinition, number>();
+  private readonly calls = new WeakMap<JobDefinition, LateCall>();
+  /** No timer of the scheduler is certain to run before this time. */
+  private bootstrappedMs = Infinity;
+
+  constructor(
+    private readonly host: SupervisorHost,
+    private readonly recorder: RunRecorder,
+    private readonly unrecorded: UnrecordedRuns,
+    private readonly leaders: ForeignLeaderDetector,
+  ) {
+    host.context.startup.afterBootstrap(() => (this.bootstrappedMs = wallNowMs()));
+  }
+
+  /** Call after each read of the job's log. */
+  observe(job: JobDefinition): void {
+    const { logs, starter } = this.recorder;
+    const latestMs = latestTickOf(logs.job(job.name).data.runs, Infinity);
+    if (!this.seenMs.has(job) || this.recorder.isCrashLooping(job)) starter.downtime.extend(job);
+    this.seenMs.set(job, Math.max(latestMs, this.seenMs.get(job) ?? latestMs));
+  }
+
+  /** Whether a tick without a record may still run, on any instance. */
+  mayRun(job: JobDefinition, tickMs: number): boolean {
+    const { logs, schedules } = this.recorder;
+    const { misfire, keepMs = Infinity } = job.policy;
+    const { plan } = logs.job(job.name).data;
+    const nowMs = wallNowMs();
+    return (
+      misfire === undefined &&
+      nowMs - tickMs < Math.min(MAX_LATENESS_MS, keepMs / 2) &&
+      (schedules.timeline(job)(tickMs) ?? Infinity) > nowMs &&
+      // Without a lock of its own, the tick may have run unrecorded, or under the name that another release gives the job.
+      (job.isOncePerTick || tickMs > (plan?.confirmedSinceMs ?? Infinity)) &&
+      !this.unrecorded.mayHaveRun(tickMs) &&
+      this.leaders.leaderWithout(job, tickMs) === undefined &&
+      !this.mayHaveLostRecord(job, tickMs)
+    );
+  }
+
+  /**
+   * Fires a tick without a record, if that is up to this instance.
+   *
+   * @returns whether the tick may yet start, so that it must not be reported
+   */
+  start(job: JobDefinition, tickMs: number): boolean {
+    const { schedules, starter, declined } = this.recorder;
+    const nowMs = wallNowMs();
+    const call = this.calls.get(job);
+    // An outage may have stopped the late call too.
+    if (call?.tickMs === tickMs && starter.downtime.endMs(job) <= call.firedMs)
+      return nowMs - call.firedMs < GRACE_MS;
+    if (!this.mayRun(job, tickMs)) return false;
+    // The `ShardCompleter` runs a tick that this instance had no shards for.
+    if (job.shards && declined.of(job).some((tick) => tick.tickMs === tickMs)) return true;
+    if (!job.isStarted() || !job.isMine() || this.recorder.isCrashLooping(job)) return true;
+    const source = schedules.inForce(job);
+    const wasLeftOut = tickMs <= Math.max(starter.downtime.endMs(job), this.bootstrappedMs);
+    if (!wasLeftOut || !(job.isOncePerTick || isSameSchedule(source, job.plan))) return false;
+    if (nowMs - tickMs < SETTLE_MS) return true;
+    this.calls.set(job, { tickMs, firedMs: nowMs });
+    this.host.scheduler.enqueue(job.name, { tickMs, source, isResumed: true });
+    return true;
+  }
+
+  /** Whether the tick may have run after all, on a server that has since returned with older data. */
+  private mayHaveLostRecord(job: JobDefinition, tickMs: number): boolean {
+    const { logs, membership, starter } = this.recorder;
+    if (tickMs <= (this.seenMs.get(job) ?? Infinity)) return true;
+    // The only instance knows that it has not started the tick.
+    if (starter.downtime.wasUnconfirmed(job, tickMs) && logs.replicas.withJob(job.name, 0).length === 1)
+      return false;
+    const { serverSinceMs } = logs.replicas;
+    // An instance whose clock is ahead starts a tick before its time on the server.
+    if (serverSinceMs !== undefined) return tickMs - Math.max(0, wallNowMs() - logs.nowMs) <= serverSinceMs;
+    // A durable server loses at most the last writes before a failover, which this instance may not have read.
+    const { lastBeatBeforeGapMs } = membership;
+    return lastBeatBeforeGapMs - SETTLE_MS < tickMs && tickMs <= lastBeatBeforeGapMs + HEARTBEAT_MS;
+  }
+}

@@ -1,0 +1,69 @@
+/** Jobs on a real Redis that is full, or that returns from an older snapshot. */
+import { afterEach, beforeEach, expect, it } from '@jest/globals';
+import type { Provider } from '@nestjs/common';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { Test } from '@nestjs/testing';
+import { JobService, LeaderOnly, LeaderService, LockModule, OncePerTick } from 'nestjs-interlock';
+import { redis } from 'nestjs-interlock/redis';
+import { closeLater } from '../../support/apps/http-app.js';
+import { RedisServer } from '../../support/servers/redis-server.js';
+import { until } from '../../support/until.js';
+import { providerWith } from '../support/provider-with.js';
+
+let server: RedisServer;
+beforeEach(async () => {
+  server = await RedisServer.start();
+});
+afterEach(() => server.stop());
+
+async function start(prefix: string, job: Provider) {
+  const module = await Test.createTestingModule({
+    imports: [LockModule.forRoot({ backend: redis(server.url), prefix }), ScheduleModule.forRoot()],
+    providers: [job],
+  }).compile();
+  return closeLater(module).init();
+}
+
+it('a leader keeps running and recording its ticks while Redis is full', async () => {
+  let runs = 0;
+  const job = (): Provider => providerWith([Cron('* * * * * *'), LeaderOnly()], () => void runs++);
+  const leader = await start('shop', job());
+  await leader.get(LeaderService).waitForLeadership();
+  const follower = await start('shop', job());
+  await until(async () => (await leader.get(JobService).list())[0]?.replicas.length === 2, 'both are listed');
+  await server.call('CONFIG', 'SET', 'maxmemory', '1');
+  const fullAt = new Date();
+  await expect(server.call('SET', 'a', '1')).rejects.toThrow(/OOM/);
+  runs = 0;
+  await until(() => runs >= 3, 'three ticks have run');
+  const records = await follower.get(JobService).runs('Job.run');
+  expect(records.filter(({ tick }) => tick > fullAt).length).toBeGreaterThanOrEqual(2);
+  await Promise.all([leader.close(), follower.close()]);
+});
+
+it('a tick runs late on the same Redis process, but not on one that may have lost its record', async () => {
+  const tick = new Date(Math.ceil(Date.now() / 1_000) * 1_000 + 5_000);
+  const pattern = `${tick.getUTCSeconds()} ${tick.getUTCMinutes()} ${tick.getUTCHours()} * * *`;
+  let runs = 0;
+  const job = (): Provider =>
+    providerWith([Cron(pattern, { timeZone: 'UTC' }), OncePerTick()], () => void runs++);
+  const first = await start('shop', job());
+  await until(
+    async () => (await first.get(JobService).list())[0]?.replicas.length === 1,
+    'the job is listed',
+  );
+  await first.close();
+  await server.call('SAVE');
+  await until(() => Date.now() > tick.getTime() + 1_000, 'the tick has passed');
+  const second = await start('shop', job());
+  await until(() => runs === 1, 'the tick has run late');
+  await second.close();
+  await server.kill();
+  await server.restart();
+  const third = await start('shop', job());
+  const outcomes = async (): Promise<string[]> =>
+    (await third.get(JobService).runs('Job.run')).map(({ outcome }) => outcome);
+  await until(async () => (await outcomes()).length > 0, 'the tick has a record again', 40_000);
+  expect([runs, await outcomes()]).toEqual([1, ['missed']]);
+  await third.close();
+}, 90_000);
