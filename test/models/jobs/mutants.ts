@@ -63,8 +63,20 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'jobs/stored/row-commit.ts',
-        find: 'return isWritten;',
-        replace: 'return true;',
+        find: 'if (await jobs.client.replace(job.name, before, row, until))',
+        replace: 'if ((await jobs.client.replace(job.name, before, row, until)) || true)',
+      },
+    ],
+  },
+  {
+    name: 'the resent start of a stored job is taken for a conflict',
+    violation: 'was recorded as running without code',
+    scenario: 'one-offs',
+    patches: [
+      {
+        file: 'jobs/stored/row-commit.ts',
+        find: 'latest?.openRuns.some(isStarted)',
+        replace: 'false',
       },
     ],
   },

@@ -39,6 +39,8 @@ export interface SimulationResult {
 const CRASH_DETECTION_MS = 90_000;
 /** The time without a disturbance in which an instance detects a crash. */
 const QUIET_MS = 25_000;
+/** A crashed stored run is not recorded before its instance's lease has expired. */
+const LEASE_MS = 30_000;
 
 export class Observations {
   readonly trace: string[] = [];
@@ -93,7 +95,7 @@ export class Observations {
       this.disturbances.some((one) => intersect(one, { fromMs: atMs - QUIET_MS, toMs: atMs }));
     const quietEnds = this.disturbances
       .map((one) => one.toMs + QUIET_MS + 1)
-      .filter((ms) => ms > toMs && !isDisturbed(ms));
+      .filter((ms) => ms > toMs + LEASE_MS && !isDisturbed(ms));
     const detectedMs = Math.max(toMs + CRASH_DETECTION_MS, quietEnds.length > 0 ? Math.min(...quietEnds) : 0);
     return ending === 'crashed' && removals.some((atMs) => fromMs <= atMs && atMs <= detectedMs);
   }
