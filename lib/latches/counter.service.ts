@@ -130,10 +130,10 @@ export class CounterService implements OnModuleInit, OnApplicationShutdown {
    */
   async remove(name: string): Promise<boolean> {
     const key = this.runtime.keyOf('counter', name);
-    return this.runtime.request(
-      `remove the counter ${quote(name)}`,
-      (store) => store.remove(key),
-      routeOf(key),
+    const what = `remove the counter ${quote(name)}`;
+    // A delayed request would erase later additions.
+    return this.runtime.withDeadlines((ask) =>
+      this.runtime.request(what, (store, notAfterMs) => store.remove(key, notAfterMs), routeOf(key), ask),
     );
   }
 }

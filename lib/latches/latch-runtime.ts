@@ -4,6 +4,7 @@ import { retry } from '../common/time/retry.js';
 import { checkSignal } from '../common/input/option-checks.js';
 import { OwnerIds } from '../core/lease/owner.js';
 import type { LaneRoute } from '../core/backend-calls/request-lane.js';
+import type { AskInTime } from '../core/server/request-deadlines.js';
 import type { ServerAccess } from '../core/server/server-access.js';
 import type { LockService } from '../locks/lock.service.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
@@ -38,6 +39,8 @@ const MAX_RETRY_MS = 40_000;
 const BACKOFF = { initialMs: 50, maxMs: 500 };
 const TIMEOUT = { minMs: 0, maxMs: 30 * 86_400_000, endless: true };
 const DEFAULT_ROUTE: LaneRoute = { lane: 'latches' };
+
+type StoreOperation<T> = (store: LatchStore, notAfterMs?: number) => Promise<T>;
 
 /** By context, because each token of an instrumented lock service has its own proxy. */
 const runtimes = new WeakMap<object, LatchRuntime>();
@@ -152,34 +155,43 @@ export class LatchRuntime {
 
   /**
    * @param what as in "count down the latch"
+   * @param ask that of {@link withDeadlines}, if the request needs a deadline
    * @throws LockUnavailableError whose cause states whether the outcome is unknown
    */
   async request<T>(
     what: string,
-    operation: (store: LatchStore) => Promise<T>,
+    operation: StoreOperation<T>,
     route = DEFAULT_ROUTE,
+    ask?: AskInTime,
   ): Promise<T> {
     const store = await this.start();
     const { group = store.batchesPerKey ? route.key : undefined } = route;
+    if (ask) return ask(what, (notAfterMs) => operation(store, notAfterMs), { ...route, group });
     return this.server.ask(what, () => operation(store), { ...route, group });
+  }
+
+  /** See {@link ServerAccess.withDeadlines}. */
+  withDeadlines<T>(call: (ask: AskInTime) => Promise<T>): Promise<T> {
+    return this.server.withDeadlines(call);
   }
 
   /** Retries an idempotent operation, so that the caller does not notice a short outage. */
   requestWithRetry<T>(
     what: string,
-    operation: (store: LatchStore) => Promise<T>,
+    operation: StoreOperation<T>,
     route = DEFAULT_ROUTE,
+    ask?: AskInTime,
   ): Promise<T> {
     const { settings } = this.server;
     const baseMs = Math.min(RETRY_TIMEOUTS * settings.callTimeoutMs, MAX_BASE_RETRY_MS);
     const budgetMs = Math.min(outlastingDeadlineMs(baseMs, settings), MAX_RETRY_MS);
     let isResend = false;
-    const send = (store: LatchStore): Promise<T> => {
+    const send: StoreOperation<T> = (store, notAfterMs) => {
       isResend = true;
-      return operation(store);
+      return operation(store, notAfterMs);
     };
     return retry({ clock: this.clock, backoff: BACKOFF, budgetMs }, () =>
-      this.request(what, send, { ...route, isResend }),
+      this.request(what, send, { ...route, isResend }, ask),
     );
   }
 }

@@ -45,7 +45,10 @@ export type AddResult = { readonly value: bigint } | { readonly refused: bigint 
 /** The first id of a block, or the delay until one is available. */
 export type ReserveResult = { readonly first: bigint } | { readonly waitMs: number };
 
-/** Each method is atomic, and idempotent if it takes an id. Notifications for a topic go to the `TopicEmitter`. */
+/**
+ * Each method is atomic, and idempotent if it takes an id. After `notAfterMs`, it changes nothing and rejects with
+ * `requestExpired()`. Notifications for a topic go to the `TopicEmitter`.
+ */
 export interface LatchStore {
   /** How often waiters poll without a notification. */
   readonly pollMs: number;
@@ -63,7 +66,7 @@ export interface LatchStore {
   /**
    * Returns the remaining count, or undefined if the latch is not open. A `part` other than '' counts once per latch.
    */
-  countDown(key: string, id: string, part: string): Promise<number | undefined>;
+  countDown(key: string, id: string, part: string, notAfterMs?: number): Promise<number | undefined>;
   /** @param topic notified when the count reaches 0; '' for none */
   readLatch(key: string, topic: string): Promise<LatchState | undefined>;
   arrive(key: string, arrival: Arrival, topic: string): Promise<BarrierStatus>;
@@ -76,7 +79,7 @@ export interface LatchStore {
   /** @param fence '' for none */
   add(key: string, id: string, by: bigint, fence: string): Promise<AddResult>;
   value(key: string): Promise<bigint>;
-  remove(key: string): Promise<boolean>;
+  remove(key: string, notAfterMs?: number): Promise<boolean>;
   reserve(key: string, count: number): Promise<ReserveResult>;
   close(): void;
 }

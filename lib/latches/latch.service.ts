@@ -118,10 +118,14 @@ export class LatchService implements OnModuleInit, BeforeApplicationShutdown, On
     this.runtime.input.checkName('id of countDown()', options.id);
     const id = this.runtime.nextId();
     const what = `count down the latch ${quote(name)}`;
-    const left = await this.runtime.requestWithRetry(
-      what,
-      (store) => store.countDown(key, id, part),
-      routeOf(key),
+    // A delayed request would count on a latch that is opened afterwards.
+    const left = await this.runtime.withDeadlines((ask) =>
+      this.runtime.requestWithRetry(
+        what,
+        (store, notAfterMs) => store.countDown(key, id, part, notAfterMs),
+        routeOf(key),
+        ask,
+      ),
     );
     if (left === undefined) throw new LatchNotOpenError(name);
     return left;

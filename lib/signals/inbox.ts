@@ -1,14 +1,20 @@
 /** Deduplicates, delivers and acknowledges incoming signals. */
 import { evictOldest } from '../common/collections/evict-oldest.js';
 import type { Route } from '../core/backend-calls/request-lane.js';
+import type { AskInTime } from '../core/server/request-deadlines.js';
 import type { SubscriberRegistry } from './subscriber-registry.js';
 import { encodeAck, type SignalEnvelope } from './signal-envelope.js';
 import type { SignalStore, SyncRequest } from './signal-store.js';
 
-export type StoreOperation<T> = (store: SignalStore) => Promise<T>;
+export type StoreOperation<T> = (store: SignalStore, notAfterMs?: number) => Promise<T>;
 
-/** Runs one store operation with a timeout. */
-export type StoreCaller = <T>(what: string, operation: StoreOperation<T>, route: Route) => Promise<T>;
+/** Runs one store operation with a timeout, and with a deadline if `ask` is given. */
+export type StoreCaller = <T>(
+  what: string,
+  operation: StoreOperation<T>,
+  route: Route,
+  ask?: AskInTime,
+) => Promise<T>;
 
 /** A sender awaits the claim, so it must not queue behind the signals that this process sends. */
 export const CLAIM_ROUTE = { lane: 'signal claims' } as const;

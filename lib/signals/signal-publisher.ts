@@ -7,6 +7,8 @@ import { finishedWithin, pause, setResponseTimer } from '../common/time/timeouts
 import type { Clock, Timer } from '../common/time/clock.js';
 import { quote } from '../common/errors/errors.js';
 import type { Route } from '../core/backend-calls/request-lane.js';
+import type { AskInTime } from '../core/server/request-deadlines.js';
+import type { ServerAccess } from '../core/server/server-access.js';
 import type { StoreCaller, StoreOperation } from './inbox.js';
 import { encodeEnvelope, decodeAck, type DeliveryAck } from './signal-envelope.js';
 import { patternsOf } from './signal-name.js';
@@ -77,6 +79,7 @@ export class SignalPublisher {
   /** @param ackTimeoutMs also limits the retries of a request */
   constructor(
     private readonly callStore: StoreCaller,
+    private readonly access: Pick<ServerAccess, 'withDeadlines'>,
     private readonly clock: Clock,
     private readonly ackTimeoutMs: number,
   ) {}
@@ -168,7 +171,7 @@ export class SignalPublisher {
       const awaited = await this.requestWithRetry(
         `send the signal ${quote(name)}`,
         { lane: 'signals' },
-        (store) => {
+        (store, notAfterMs) => {
           this.minAckTimeoutMs = store.minAckTimeoutMs ?? 0;
           ackTimeoutMs = this.broadcastTimeoutMs * (isUnicast ? UNICAST_TIMEOUT_FACTOR : 1);
           isNotified = store.pollAcks === undefined;
@@ -188,9 +191,11 @@ export class SignalPublisher {
             isUnicast,
             isResend,
             retainMs,
+            notAfterMs,
             ackTimeoutMs,
           });
         },
+        retainMs > 0,
       );
       const acknowledged = new Promise<void>((resolve) => {
         // starts after publishing, however long that took
@@ -227,9 +232,20 @@ export class SignalPublisher {
     }
   }
 
-  /** Retrying is safe because the signal id makes each operation idempotent. */
-  private requestWithRetry<T>(what: string, route: Route, operation: StoreOperation<T>): Promise<T> {
+  /**
+   * Retrying is safe because the signal id makes each operation idempotent.
+   *
+   * @param expires true for a retained signal, which would replace a newer one if it were delayed
+   */
+  private requestWithRetry<T>(
+    what: string,
+    route: Route,
+    operation: StoreOperation<T>,
+    expires = false,
+  ): Promise<T> {
     const policy = { clock: this.clock, backoff: RETRY_BACKOFF, budgetMs: this.ackTimeoutMs };
-    return retry(policy, () => this.callStore(what, operation, route));
+    const send = (ask?: AskInTime): Promise<T> =>
+      retry(policy, () => this.callStore(what, operation, route, ask));
+    return expires ? this.access.withDeadlines(send) : send();
   }
 }

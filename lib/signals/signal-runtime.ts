@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { Lazy } from '../common/async/lazy.js';
 import { RootClock, type RootContext } from '../common/async/root-context.js';
 import type { Route } from '../core/backend-calls/request-lane.js';
+import type { AskInTime } from '../core/server/request-deadlines.js';
 import type { ServerAccess } from '../core/server/server-access.js';
 import { LockUnavailableError } from '../common/errors/errors.js';
 import type { MessageListener } from '../spi/server-link.js';
@@ -42,7 +43,7 @@ export class SignalRuntime {
     const leaseMs = Math.max(ttlMs, MIN_LEASE_MS);
     const listener = randomBytes(12).toString('base64url');
     this.subscriptions = new SubscriptionManager(listener, this.subscribers, callStore, time, leaseMs);
-    this.publisher = new SignalPublisher(callStore, time, callTimeoutMs);
+    this.publisher = new SignalPublisher(callStore, access, time, callTimeoutMs);
   }
 
   /** @throws LockConfigurationError if the backend does not support signals */
@@ -104,8 +105,14 @@ export class SignalRuntime {
     this.store.reset();
   }
 
-  private async callStore<T>(what: string, operation: StoreOperation<T>, route: Route): Promise<T> {
+  private async callStore<T>(
+    what: string,
+    operation: StoreOperation<T>,
+    route: Route,
+    ask?: AskInTime,
+  ): Promise<T> {
     const store = await this.store.get();
+    if (ask) return ask(what, (notAfterMs) => operation(store, notAfterMs), route);
     const isBatched = route === CLAIM_ROUTE && store.batchesClaims;
     return this.access.ask(
       what,

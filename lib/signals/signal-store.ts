@@ -39,6 +39,8 @@ export interface PublishRequest {
   readonly isResend?: boolean;
   /** 0 if the signal is not retained. */
   readonly retainMs: number;
+  /** The deadline of a retained signal. After it, the store sends nothing and rejects with `requestExpired()`. */
+  readonly notAfterMs?: number | undefined;
   /** Senders do not wait for a listener with an acknowledgement outstanding for longer than this. */
   readonly ackTimeoutMs: number;
 }

@@ -24,6 +24,10 @@ export interface CounterCollection {
    */
   add(name: string, by: bigint, fence: string): Promise<StoredCounter | undefined>;
 
-  /** Deletes a document of any version. True if it existed; false can be stale. */
-  delete(name: string): Promise<boolean>;
+  /**
+   * Deletes a document of any version. True if it existed; false can be stale.
+   *
+   * @param notAfterMs the server's Unix time after which nothing is deleted
+   */
+  delete(name: string, notAfterMs?: number): Promise<boolean>;
 }

@@ -54,7 +54,8 @@ export interface IndexedCollection {
   /**
    * Durably applies each change whose document has the expected version. IDs are distinct.
    *
+   * @param notAfterMs the server's Unix time after which no change is applied
    * @returns for each change, whether it was applied or the document is already in the requested state
    */
-  write(changes: readonly IndexedChange[]): Promise<readonly boolean[]>;
+  write(changes: readonly IndexedChange[], notAfterMs?: number): Promise<readonly boolean[]>;
 }

@@ -12,6 +12,8 @@ export const NOW = { $toLong: '$$NOW' };
 
 export const fromNow = (ms: number): Expression => ({ $add: [NOW, ms] });
 
+export const isInTime = (notAfterMs = Infinity): Expression => ({ $lte: [NOW, notAfterMs] });
+
 export const filter = (input: Expression, cond: Expression): Expression => ({ $filter: { input, cond } });
 
 export const some = (input: Expression, cond: Expression): Expression => ({ $gt: [filter(input, cond), []] });

@@ -8,7 +8,7 @@ import {
   type StoredCounter,
 } from '../../spi/counter-collection.js';
 import type { MongodbConnection } from './connection/mongodb-connection.js';
-import type { Expression } from './expressions.js';
+import { isInTime, type Expression } from './expressions.js';
 import { idPrefixOf } from './mongodb-documents.js';
 
 const PREFIX = idPrefixOf(COUNTER_COLLECTION);
@@ -40,8 +40,8 @@ export class MongodbCounters implements CounterCollection {
     return value === undefined ? undefined : { value, fence: storedFence };
   }
 
-  async delete(name: string): Promise<boolean> {
-    const deletes = [{ q: { _id: PREFIX + name }, limit: 1 }];
+  async delete(name: string, notAfterMs?: number): Promise<boolean> {
+    const deletes = [{ q: { _id: PREFIX + name, $expr: isInTime(notAfterMs) }, limit: 1 }];
     const command = { delete: this.connection.collection, deletes };
     return (await this.connection.write<{ n: number }>(`delete the document ${quote(name)}`, command)).n > 0;
   }

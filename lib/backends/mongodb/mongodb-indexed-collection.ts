@@ -10,7 +10,8 @@ import type {
 import type { CommandRunner } from './connection/command-runner.js';
 import { readLinearizably } from './connection/linearizable-read.js';
 import type { MongodbConnection } from './connection/mongodb-connection.js';
-import { DUPLICATE_KEY, type WriteReply } from './connection/mongodb-error.js';
+import type { WriteReply } from './connection/mongodb-error.js';
+import { isInTime } from './expressions.js';
 import { provideIndexes } from './provide-indexes.js';
 
 const IMMUTABLE_FIELD = 66;
@@ -63,12 +64,12 @@ export class MongodbIndexedCollection implements IndexedCollection {
   }
 
   /** Sends one command per kind of change, then reads the documents of the changes that were not confirmed. */
-  async write(changes: readonly IndexedChange[]): Promise<readonly boolean[]> {
+  async write(changes: readonly IndexedChange[], notAfterMs?: number): Promise<readonly boolean[]> {
     const runner = await this.runner.get();
     const applied = new Set<IndexedChange>();
     try {
-      for (const send of [insert, update, remove])
-        for (const change of await send(runner, changes)) applied.add(change);
+      for (const send of [put, remove])
+        for (const change of await send(runner, changes, notAfterMs)) applied.add(change);
       const open = changes.filter((change) => !applied.has(change)).map(({ id }) => id);
       const found = open.length > 0 ? await this.read(open) : [];
       const versions = new Map(found.map(({ id, version }) => [id, version]));
@@ -87,52 +88,47 @@ export class MongodbIndexedCollection implements IndexedCollection {
   }
 }
 
-async function insert(runner: CommandRunner, changes: readonly IndexedChange[]): Promise<IndexedChange[]> {
-  const own = changes.filter(({ expected, document }) => document && expected === undefined);
-  const documents = own.map(({ id, document }) => ({ _id: id, ...fieldsOf(document) }));
-  return sendBatch(runner, own, { insert: runner.collection, documents }, DUPLICATE_KEY);
-}
-
 /**
- * The reply counts the matches but does not name them, while it does name failed statements. So a statement without a
- * match is made to fail: it attempts an upsert that contradicts its own `_id`.
+ * The reply counts the matches but does not name them, while it does name failed statements. So a statement whose
+ * condition does not hold is made to fail: it attempts to change its own `_id`.
+ *
+ * @returns the changes whose statements succeeded
  */
-async function update(runner: CommandRunner, changes: readonly IndexedChange[]): Promise<IndexedChange[]> {
-  const own = changes.filter(({ expected, document }) => document && expected !== undefined);
-  const updates = own.map(({ id, expected, document }) => ({
-    q: { _id: id, version: expected },
-    u: { $set: fieldsOf(document), $setOnInsert: { _id: 0 } },
-    upsert: true,
-  }));
-  return sendBatch(runner, own, { update: runner.collection, updates }, IMMUTABLE_FIELD);
+async function put(
+  runner: CommandRunner,
+  changes: readonly IndexedChange[],
+  notAfterMs?: number,
+): Promise<IndexedChange[]> {
+  const own = changes.filter(({ document }) => document);
+  if (own.length === 0) return [];
+  const updates = own.map(({ id, expected = null, document }) => {
+    const isUnchanged = { $eq: [{ $ifNull: ['$version', null] }, { $literal: expected }] };
+    const changed = { $mergeObjects: ['$$ROOT', { $literal: fieldsOf(document) }] };
+    const next = { $cond: [{ $and: [isUnchanged, isInTime(notAfterMs)] }, changed, { _id: 0 }] };
+    return { q: { _id: id }, u: [{ $replaceWith: next }], upsert: true };
+  });
+  const { writeErrors = [] } = await runner.write<WriteReply>(
+    `write to ${runner.namespace}`,
+    { update: runner.collection, updates, ordered: false },
+    IMMUTABLE_FIELD,
+  );
+  const failed = new Set(writeErrors.map(({ index }) => index));
+  return own.filter((_, index) => !failed.has(index));
 }
 
 /** Confirms all deletions or none, because the reply only counts them. */
-async function remove(runner: CommandRunner, changes: readonly IndexedChange[]): Promise<IndexedChange[]> {
+async function remove(
+  runner: CommandRunner,
+  changes: readonly IndexedChange[],
+  notAfterMs?: number,
+): Promise<IndexedChange[]> {
   const own = changes.filter(isDeletion);
   if (own.length === 0) return [];
-  const deletes = own.map(({ id, expected }) => ({ q: { _id: id, version: expected }, limit: 1 }));
+  const $expr = isInTime(notAfterMs);
+  const deletes = own.map(({ id, expected }) => ({ q: { _id: id, version: expected, $expr }, limit: 1 }));
   const command = { delete: runner.collection, deletes, ordered: false };
   const { n } = await runner.write<{ n: number }>(`delete from ${runner.namespace}`, command);
   return n === own.length ? own : [];
-}
-
-/** Returns the changes whose statements succeeded. */
-async function sendBatch(
-  runner: CommandRunner,
-  changes: readonly IndexedChange[],
-  command: object,
-  conflictCode: number,
-): Promise<IndexedChange[]> {
-  if (changes.length === 0) return [];
-  const what = `write to ${runner.namespace}`;
-  const { writeErrors = [] } = await runner.write<WriteReply>(
-    what,
-    { ...command, ordered: false },
-    conflictCode,
-  );
-  const failed = new Set(writeErrors.map(({ index }) => index));
-  return changes.filter((_, index) => !failed.has(index));
 }
 
 function isDeletion({ expected, document }: IndexedChange): boolean {

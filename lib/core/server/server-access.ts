@@ -6,20 +6,25 @@ import type { HealthProblems } from '../health/health-problems.js';
 import type { ResolvedSettings } from '../input/settings.js';
 import type { Outcome } from '../backend-calls/outcome.js';
 import type { Route, Send } from '../backend-calls/request-lane.js';
+import { RequestDeadlines, type AskInTime } from './request-deadlines.js';
 
 type Kind = ServerLink['kind'];
 
 /** Gives queues, signals and other features access to the server of a lock service. */
 export class ServerAccess {
+  private readonly deadlines: RequestDeadlines;
+
   /** @internal */
   constructor(
-    private readonly backend: Pick<LockBackend, 'traits' | 'link' | 'describeServers'>,
+    private readonly backend: Pick<LockBackend, 'traits' | 'link' | 'serverOf' | 'describeServers'>,
     private readonly lifecycle: Pick<
       BackendLifecycle,
-      'start' | 'boot' | 'isAbsent' | 'isStopping' | 'ask' | 'limit' | 'problems'
+      'start' | 'boot' | 'isAbsent' | 'isStopping' | 'submit' | 'limit' | 'problems'
     >,
     readonly settings: ResolvedSettings,
-  ) {}
+  ) {
+    this.deadlines = new RequestDeadlines(backend, lifecycle, settings);
+  }
 
   /** Problems reported here make the service's health `degraded` until they are cleared. */
   get problems(): HealthProblems {
@@ -101,7 +106,18 @@ export class ServerAccess {
    * @throws LockUnavailableError naming the operation; its cause tells whether the outcome is unknown
    */
   ask<T>(what: string, operation: () => Promise<T>, route: Route): Promise<T> {
-    return this.lifecycle.ask(what, operation, route);
+    return this.lifecycle.submit(what, route, () => this.deadlines.inOrder(route, operation));
+  }
+
+  /**
+   * Runs a call whose requests could undo later calls if they were delayed. The server refuses each of them after its
+   * deadline, and the call settles only when none can take effect any more. That costs a reading of the server's time
+   * every ten seconds of use, and a call whose connection breaks waits out its `callTimeout`.
+   *
+   * @param call makes the requests, and any retries, with the given `ask`
+   */
+  withDeadlines<T>(call: (ask: AskInTime) => Promise<T>): Promise<T> {
+    return this.deadlines.run(call);
   }
 
   /** Like {@link ask}, for a started feature that applies the timeout itself. Never rejects. */

@@ -1,5 +1,6 @@
 /** Reads and appends to the job logs, and caches their state. */
 import type { Route } from '../../core/backend-calls/request-lane.js';
+import type { AskInTime } from '../../core/server/request-deadlines.js';
 import type { ServerAccess } from '../../core/server/server-access.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
 import { LockError, quote } from '../../common/errors/errors.js';
@@ -133,7 +134,10 @@ export class JobLogClient {
   async add(job: string, entry: JobEntry): Promise<JobState> {
     const isAnnounced = isUnscheduled(entry, this.job(job));
     const append = { ...appendOf(this.jobLogOf(job), entry), reducer: reducerOf(JobState) };
-    await this.exchange(`record ${entry.type} of the job ${job}`, append, [this.controlOf(job).position]);
+    const what = `record ${entry.type} of the job ${job}`;
+    const wanted = [this.controlOf(job).position];
+    if (entry.type === 'pause' || entry.type === 'resume') await this.change(what, append, wanted);
+    else await this.exchange(what, append, wanted);
     if (isAnnounced) await this.announce(job);
     return this.job(job);
   }
@@ -148,7 +152,7 @@ export class JobLogClient {
       reducer: reducerOf(ControlState),
       expires: entry.type === 'remove',
     };
-    await this.exchange(`${entry.type} the job ${job}`, append, [this.jobLogOf(job).position]);
+    await this.change(`${entry.type} the job ${job}`, append, [this.jobLogOf(job).position]);
     await this.announce(job);
   }
 
@@ -180,7 +184,7 @@ export class JobLogClient {
           base: '{}',
           expires: true,
         };
-        const { pages } = await this.exchange(`delete the records of the job ${job}`, append, []);
+        const { pages } = await this.change(`delete the records of the job ${job}`, append, []);
         if (pages[0]?.base === append.base) break;
         if (attempt === MAX_CLEAR_ATTEMPTS)
           throw new LockError(
@@ -327,26 +331,30 @@ export class JobLogClient {
     });
   }
 
+  /** Appends the entry of an admin action, which would undo later ones if it were delayed. */
+  private change(what: string, append: LogAppend, wanted: readonly LogPosition[]): Promise<ExchangeResult> {
+    return this.access.withDeadlines((ask) => this.exchange(what, append, wanted, WRITES, ask));
+  }
+
   private async exchange(
     operation: string,
     append: LogAppend | undefined,
     wanted: readonly LogPosition[] | 'all',
     route: Route = append ? WRITES : READS,
+    askInTime?: AskInTime,
   ): Promise<ExchangeResult> {
     const store = await this.store.get();
     const send = async (part: typeof wanted, added?: LogAppend): Promise<ExchangeResult> => {
       const sequence = ++this.sent;
-      const response = await this.access.ask(
-        operation,
-        async () => {
-          const result = await store.exchange(added, part);
-          // also after the timeout, so that a slow server can confirm a claim
-          this.applyPages(sequence, result.pages);
-          if (part !== 'all') this.verify(sequence, part, result.pages);
-          return result;
-        },
-        route,
-      );
+      const request = async (notAfterMs?: number): Promise<ExchangeResult> => {
+        const result = await store.exchange(added && { ...added, notAfterMs }, part);
+        // also after the timeout, so that a slow server can confirm a claim
+        this.applyPages(sequence, result.pages);
+        if (part !== 'all') this.verify(sequence, part, result.pages);
+        return result;
+      };
+      const response = await (askInTime?.(operation, request, route) ??
+        this.access.ask(operation, request, route));
       this.lastResponse = { serverMs: response.nowMs, clockMs: this.access.settings.clock.now() };
       return response;
     };

@@ -62,6 +62,8 @@ export interface LogAppend {
   readonly reducer?: LogReducer;
   /** Whether the log may be deleted after {@link LOG_RETENTION_MS}, even while other logs are in use. */
   readonly expires?: boolean;
+  /** The deadline of an admin action. Once it has passed, the entry must not be appended behind another such action. */
+  readonly notAfterMs?: number | undefined;
 }
 
 /** The current content of a log. */

@@ -12,9 +12,10 @@ export interface ScheduleStore {
    * Applies each change whose row still has the expected version. Names are distinct. A change that has already been
    * applied counts as a success, so a batch with an unknown outcome can be sent again.
    *
+   * @param notAfterMs the deadline, after which it rejects with `requestExpired()`
    * @returns whether each was applied
    */
-  write(changes: readonly ScheduleChange[]): Promise<readonly boolean[]>;
+  write(changes: readonly ScheduleChange[], notAfterMs?: number): Promise<readonly boolean[]>;
 
   /** Returns a handler's rows that are due by the server's clock, earliest first, after skipping `offset` of them. */
   due(handler: string, limit: number, offset: number): Promise<DueRows>;

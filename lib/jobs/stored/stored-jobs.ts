@@ -22,7 +22,7 @@ import type { UnreportedFailure } from '../records/state/unreported-state.js';
 import type { CronTicks } from '../schedule/cron-ticks.js';
 import { patternToStore } from '../schedule/pattern-review.js';
 import { overrideSchedule } from './job-change.js';
-import { ScheduleClient } from './schedule-client.js';
+import { ScheduleClient, type Edit, type RowSnapshot } from './schedule-client.js';
 import { checkHandlerName, isHandlerName, isStoredName, type StoredDefinition } from './schedule-options.js';
 import type { ScheduleRow } from './schedule-store.js';
 import { STORED_JOB_STATES, StoredJob, type StoredJobState } from './stored-job.js';
@@ -121,7 +121,7 @@ export class StoredJobs {
   /** @returns whether the job was created or changed */
   async schedule(name: string, definition: StoredDefinition, { replaces = true } = {}): Promise<boolean> {
     await this.announce();
-    const { row, value } = await this.client.update(name, ({ row: before, nowMs }) => {
+    const { row, value } = await this.update(name, ({ row: before, nowMs }) => {
       if (before && !replaces) return { row: undefined, value: nowMs };
       const job = new StoredJob(name, before ?? definition, this.times);
       return { row: job.define(definition, nowMs) ? job.toRow(nowMs) : undefined, value: nowMs };
@@ -167,7 +167,7 @@ export class StoredJobs {
       stored: {
         reschedule: async (schedule, by) => void (await changeIfAllowed(rescheduling(schedule, by))),
         remove: async () => {
-          await this.client.update(name, ({ row: current }) => {
+          await this.update(name, ({ row: current }) => {
             if (current) check(this.client.jobOf(current));
             return { row: current && null, value: undefined };
           });
@@ -207,7 +207,7 @@ export class StoredJobs {
 
   /** Changes an existing job atomically. `change` is repeated after a conflict. */
   async change(name: string, change: Change): Promise<StoredJob> {
-    const { row, value } = await this.client.update(name, ({ row: before, nowMs }) => {
+    const { row, value } = await this.update(name, ({ row: before, nowMs }) => {
       if (!before)
         throw new LockError(`The job ${quote(name)} has just been removed.`, { code: 'JOB_NOT_FOUND' });
       const job = this.client.jobOf(before);
@@ -216,6 +216,10 @@ export class StoredJobs {
     });
     await this.wake(row, value.nowMs);
     return value.job;
+  }
+
+  private update<T>(name: string, edit: (snapshot: RowSnapshot) => Edit<T>): Promise<Edit<T>> {
+    return this.client.update(name, edit, { expires: true });
   }
 
   /** Every write of a row ends here, so no change can drop a retry unnoticed. Never rejects. */

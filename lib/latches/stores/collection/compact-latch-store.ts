@@ -37,12 +37,17 @@ export class CompactLatchStore extends DocumentLatchStore {
     return this.counters?.value(COUNTER_PREFIX + key) ?? super.value(key);
   }
 
-  override remove(key: string): Promise<boolean> {
-    return this.counters?.remove(COUNTER_PREFIX + key) ?? super.remove(key);
+  override remove(key: string, notAfterMs?: number): Promise<boolean> {
+    return this.counters?.remove(COUNTER_PREFIX + key, notAfterMs) ?? super.remove(key, notAfterMs);
   }
 
-  override countDown(key: string, id: string, part: string): Promise<number | undefined> {
-    return super.countDown(key, id, part === '' ? '' : shortId(part));
+  override countDown(
+    key: string,
+    id: string,
+    part: string,
+    notAfterMs?: number,
+  ): Promise<number | undefined> {
+    return super.countDown(key, id, part === '' ? '' : shortId(part), notAfterMs);
   }
 
   override arrive(key: string, arrival: Arrival, topic: string): Promise<BarrierStatus> {

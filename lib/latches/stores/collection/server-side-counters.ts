@@ -3,11 +3,12 @@ import type { CounterCollection, StoredCounter } from '../../../spi/counter-coll
 import type { AddResult } from '../../latch-store.js';
 import type { AtomicDocumentStore, Rule } from '../documents/atomic-document-store.js';
 import { add, remove, value } from '../documents/counter-rules.js';
+import { changeInTime } from '../documents/document-latch-store.js';
 
 type Operation = { readonly what: string; readonly rule: Rule<StoredCounter, unknown> } & (
   | { readonly type: 'add'; readonly by: bigint; readonly fence: string }
   | { readonly type: 'read' }
-  | { readonly type: 'remove' }
+  | { readonly type: 'remove'; readonly notAfterMs: number | undefined }
 );
 
 /**
@@ -33,8 +34,10 @@ export class ServerSideCounters {
     return this.enqueue(name, { type: 'read', what: 'read the counter', rule: value() });
   }
 
-  remove(name: string): Promise<boolean> {
-    return this.enqueue(name, { type: 'remove', what: 'remove the counter', rule: remove() });
+  remove(name: string, notAfterMs?: number): Promise<boolean> {
+    return changeInTime(remove(), notAfterMs, (rule) =>
+      this.enqueue(name, { type: 'remove', notAfterMs, what: 'remove the counter', rule }),
+    );
   }
 
   private enqueue<T>(name: string, operation: Operation & { rule: Rule<StoredCounter, T> }): Promise<T> {
@@ -53,7 +56,7 @@ export class ServerSideCounters {
   }
 
   private async send(name: string, batch: readonly Operation[]): Promise<unknown[]> {
-    if (batch[0]?.type === 'remove' && (await this.counters.delete(name))) return [true];
+    if (batch[0]?.type === 'remove' && (await this.counters.delete(name, batch[0].notAfterMs))) return [true];
     const adds = batch.filter((operation) => operation.type === 'add');
     const sum = adds.reduce((total, { by }) => total + by, 0n);
     const before = adds[0] && (await this.counters.add(name, sum, adds[0].fence));

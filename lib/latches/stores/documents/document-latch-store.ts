@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { requestExpired } from '../../../storage/deadlines/deadline.js';
 import type {
   Arrival,
   LatchState,
@@ -8,7 +9,7 @@ import type {
   AddResult,
 } from '../../latch-store.js';
 import { arrive, leave, reset } from './barrier-rules.js';
-import type { AtomicDocumentStore } from './atomic-document-store.js';
+import type { AtomicDocumentStore, Rule } from './atomic-document-store.js';
 import { add, remove, value } from './counter-rules.js';
 import { countDown, readLatch, openLatch } from './latch-rules.js';
 
@@ -18,6 +19,25 @@ export const IDS_PREFIX = 'ids:';
 /** Returns 96 bits of a hash, for IDs of which a document stores many. */
 export function shortId(id: string): string {
   return createHash('sha256').update(id).digest('base64url').slice(0, 16);
+}
+
+const EXPIRED = Symbol('expired');
+
+/**
+ * Applies a rule, unless the document was read after the deadline. The document's version protects the write that follows
+ * a timely read.
+ */
+export async function changeInTime<S, T>(
+  rule: Rule<S, T>,
+  notAfterMs: number | undefined,
+  apply: <R>(rule: Rule<S, R>) => Promise<R>,
+): Promise<T> {
+  // A rule that threw would fail the others in its batch.
+  const result = await apply<T | typeof EXPIRED>((state, nowMs) =>
+    nowMs > (notAfterMs ?? Infinity) ? { result: EXPIRED } : rule(state, nowMs),
+  );
+  if (result === EXPIRED) throw requestExpired();
+  return result;
 }
 
 /** Implements the latch store on atomic document updates, for every backend except Redis. */
@@ -35,10 +55,12 @@ export class DocumentLatchStore implements LatchStore {
     return this.documents.change('open the latch', `latch:${key}`, openLatch(id, count, ttlMs));
   }
 
-  countDown(key: string, id: string, part: string): Promise<number | undefined> {
+  countDown(key: string, id: string, part: string, notAfterMs?: number): Promise<number | undefined> {
     const call = this.documents.losesResponses ? shortId(id) : '';
     const members = { parts: part === '' ? [] : [part], calls: [call] };
-    return this.documents.change('count down the latch', `latch:${key}`, countDown(call, part), members);
+    return changeInTime(countDown(call, part), notAfterMs, (rule) =>
+      this.documents.change('count down the latch', `latch:${key}`, rule, members),
+    );
   }
 
   readLatch(key: string, topic: string): Promise<LatchState | undefined> {
@@ -74,8 +96,10 @@ export class DocumentLatchStore implements LatchStore {
     return this.documents.change('read the counter', COUNTER_PREFIX + key, value());
   }
 
-  remove(key: string): Promise<boolean> {
-    return this.documents.change('remove the counter', COUNTER_PREFIX + key, remove());
+  remove(key: string, notAfterMs?: number): Promise<boolean> {
+    return changeInTime(remove(), notAfterMs, (rule) =>
+      this.documents.change('remove the counter', COUNTER_PREFIX + key, rule),
+    );
   }
 
   reserve(key: string, count: number): Promise<ReserveResult> {

@@ -1,6 +1,7 @@
 /** The Redis store for latches, barriers and counters: one script per operation. `prelude.lua` documents the keys. */
 import { keyFamily } from '../../../spi/key-family.js';
 import type { ChannelSubscription, RedisLink } from '../../../spi/server-link.js';
+import { runInTime } from '../../../storage/deadlines/deadline.js';
 import type { TopicEmitter } from '../../topic-emitter.js';
 import type {
   Arrival,
@@ -50,36 +51,36 @@ export class RedisLatchStore implements LatchStore {
     count: number,
     ttlMs: number,
   ): Promise<LatchState & { isNew: boolean }> {
-    const [initial, left, isNew] = await this.run('openLatch', 'latch', key, id, count, ttlMs);
+    const [initial, left, isNew] = await this.run('openLatch', 'latch', key, [id, count, ttlMs]);
     return { count: Number(initial), left: Number(left), isNew: Number(isNew) === 1 };
   }
 
-  async countDown(key: string, id: string, part: string): Promise<number | undefined> {
-    const [left] = await this.run('countDown', 'latch', key, id, part);
+  async countDown(key: string, id: string, part: string, notAfterMs?: number): Promise<number | undefined> {
+    const [left] = await this.run('countDown', 'latch', key, [id, part], notAfterMs);
     return Number(left) < 0 ? undefined : Number(left);
   }
 
   async readLatch(key: string, topic: string): Promise<LatchState | undefined> {
-    const [count, left] = await this.run('readLatch', 'latch', key, this.subscriberOf(topic));
+    const [count, left] = await this.run('readLatch', 'latch', key, [this.subscriberOf(topic)]);
     return count === undefined ? undefined : { count: Number(count), left: Number(left) };
   }
 
   async arrive(key: string, arrival: Arrival, topic: string): Promise<BarrierStatus> {
     const args = [...argsOf(arrival), this.subscriberOf(topic), arrival.endedRound];
-    return statusOf(await this.run('arrive', 'barrier', key, ...args));
+    return statusOf(await this.run('arrive', 'barrier', key, args));
   }
 
   async leave(key: string, arrival: Arrival, breaksMs: number): Promise<BarrierStatus> {
-    return statusOf(await this.run('leave', 'barrier', key, ...argsOf(arrival), breaksMs));
+    return statusOf(await this.run('leave', 'barrier', key, [...argsOf(arrival), breaksMs]));
   }
 
   async reset(key: string, round: number): Promise<boolean> {
-    const [reset] = await this.run('reset', 'barrier', key, round);
+    const [reset] = await this.run('reset', 'barrier', key, [round]);
     return Number(reset) === 1;
   }
 
   async add(key: string, id: string, by: bigint, fence: string): Promise<AddResult> {
-    const [isDone, number = 0] = await this.run('add', 'count', key, id, String(by), fence);
+    const [isDone, number = 0] = await this.run('add', 'count', key, [id, String(by), fence]);
     return Number(isDone) === 1 ? { value: BigInt(number) } : { refused: BigInt(number) };
   }
 
@@ -88,13 +89,13 @@ export class RedisLatchStore implements LatchStore {
     return BigInt(value);
   }
 
-  async remove(key: string): Promise<boolean> {
-    const [removed] = await this.run('remove', 'count', key);
+  async remove(key: string, notAfterMs?: number): Promise<boolean> {
+    const [removed] = await this.run('remove', 'count', key, [], notAfterMs);
     return Number(removed) === 1;
   }
 
   async reserve(key: string, count: number): Promise<ReserveResult> {
-    const [first = '', waitUs] = await this.run('reserve', 'ids', key, count);
+    const [first = '', waitUs] = await this.run('reserve', 'ids', key, [count]);
     return first === '' ? { waitMs: Number(waitUs) / 1_000 } : { first: BigInt(first) };
   }
 
@@ -106,14 +107,16 @@ export class RedisLatchStore implements LatchStore {
     operation: keyof typeof SCRIPTS,
     kind: Kind,
     key: string,
-    ...args: Scalar[]
+    args: readonly Scalar[] = [],
+    notAfterMs?: number,
   ): Promise<readonly Scalar[]> {
-    const reply = await this.link.run({
+    const step = {
       what: `${DESCRIPTIONS[operation]} ${key}`,
       script: SCRIPTS[operation],
       keys: keyFamily(this.link, `{${key}}:${kind}:1`),
       given: args.map(String),
-    });
+    };
+    const reply = await runInTime(this.link, step, notAfterMs);
     return Array.isArray(reply) ? (reply as Scalar[]) : [reply as Scalar];
   }
 

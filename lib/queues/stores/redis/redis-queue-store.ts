@@ -4,6 +4,7 @@ import { BackendError } from '../../../spi/backend-error.js';
 import { keyFamily } from '../../../spi/key-family.js';
 import type { RenewOutcome } from '../../../spi/lock-backend.js';
 import type { ChannelSubscription, RedisLink } from '../../../spi/server-link.js';
+import { runInTime } from '../../../storage/deadlines/deadline.js';
 import { isDeadLetterQueue, sourceQueueOf } from '../../input/queue-name.js';
 import type {
   NewMessage,
@@ -158,9 +159,9 @@ export class RedisQueueStore implements QueueStore {
     return this.link.isDivided ? queue : undefined;
   }
 
-  async pause(queue: string, paused: boolean): Promise<void> {
+  async pause(queue: string, paused: boolean, notAfterMs?: number): Promise<void> {
     const what = `${paused ? 'pause' : 'resume'} the queue ${queue}`;
-    await this.run(what, pauseScript, queue, [paused ? '1' : '0'], true);
+    await this.run(what, pauseScript, queue, [paused ? '1' : '0'], true, notAfterMs);
   }
 
   async count(queue: string): Promise<QueueCounts> {
@@ -200,9 +201,13 @@ export class RedisQueueStore implements QueueStore {
       yield names.map((name) => name.slice(prefix.length, -suffix.length));
   }
 
-  async redrive({ name, maxLength, newestFirst }: QueueRules, max: number): Promise<number> {
+  async redrive(
+    { name, maxLength, newestFirst }: QueueRules,
+    max: number,
+    notAfterMs?: number,
+  ): Promise<number> {
     const args = [String(max), limit(maxLength), newestFirst ? '-' : ''];
-    return Number(await this.run(`redrive the queue ${name}`, redriveScript, name, args, true));
+    return Number(await this.run(`redrive the queue ${name}`, redriveScript, name, args, true, notAfterMs));
   }
 
   async listDead(queue: string, query: DeadLetterQuery): Promise<StoredDeadLetterPage> {
@@ -219,30 +224,46 @@ export class RedisQueueStore implements QueueStore {
     return deadLetterPage(letters, place && last ? { place, id: last.id } : undefined);
   }
 
-  async reject({ name, maxDead }: QueueRules, id: string, reason: string): Promise<RejectResponse> {
+  async reject(
+    { name, maxDead }: QueueRules,
+    id: string,
+    reason: string,
+    notAfterMs?: number,
+  ): Promise<RejectResponse> {
     const args = [id, encodeCause({ action: 'bury', reason }), '', limit(maxDead)];
-    const reply = await this.run(`reject a message of the queue ${name}`, rejectScript, name, args, true);
+    const reply = await this.run(
+      `reject a message of the queue ${name}`,
+      rejectScript,
+      name,
+      args,
+      true,
+      notAfterMs,
+    );
     const [stuck, deadLettered = ''] = reply as readonly string[];
     return { stuck: Number(stuck), deadLettered: decodeDeadLettered(deadLettered) };
   }
 
-  async retryDead({ name, maxLength, newestFirst }: QueueRules, id: string): Promise<RetryOutcome> {
+  async retryDead(
+    { name, maxLength, newestFirst }: QueueRules,
+    id: string,
+    notAfterMs?: number,
+  ): Promise<RetryOutcome> {
     const args = ['1', limit(maxLength), newestFirst ? '-' : '', id];
     const moved = Number(
-      await this.run(`retry a dead letter of the queue ${name}`, redriveScript, name, args, true),
+      await this.run(`retry a dead letter of the queue ${name}`, redriveScript, name, args, true, notAfterMs),
     );
     if (moved < 0) return 'full';
     return moved > 0 ? 'retried' : 'missing';
   }
 
-  async deleteDead(queue: string, id: string): Promise<boolean> {
-    return (
-      Number(await this.run(`delete a dead letter of the queue ${queue}`, deleteDeadScript, queue, [id])) > 0
-    );
+  async deleteDead(queue: string, id: string, notAfterMs?: number): Promise<boolean> {
+    const what = `delete a dead letter of the queue ${queue}`;
+    return Number(await this.run(what, deleteDeadScript, queue, [id], false, notAfterMs)) > 0;
   }
 
-  async purge(queue: string, max: number): Promise<number> {
-    return Number(await this.run(`purge the queue ${queue}`, purgeScript, queue, [String(max)]));
+  async purge(queue: string, max: number, notAfterMs?: number): Promise<number> {
+    const what = `purge the queue ${queue}`;
+    return Number(await this.run(what, purgeScript, queue, [String(max)], false, notAfterMs));
   }
 
   close(): void {
@@ -269,8 +290,10 @@ export class RedisQueueStore implements QueueStore {
     queue: string,
     args: readonly string[],
     replicated = false,
+    notAfterMs?: number,
   ): Promise<unknown> {
-    return this.link.run({ what, script, keys: this.keys.of(queue), given: args, replicated });
+    const step = { what, script, keys: this.keys.of(queue), given: args, replicated };
+    return runInTime(this.link, step, notAfterMs);
   }
 
   private keysOf(queue: string): readonly string[] {

@@ -49,6 +49,7 @@ export interface StepRequest {
   readonly listener?: string;
   readonly pollMs?: number;
   readonly settlements?: readonly Row[];
+  readonly notAfterMs?: number | undefined;
 }
 
 export interface StepResult extends ReceiveResponse {

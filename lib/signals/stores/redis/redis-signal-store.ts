@@ -3,6 +3,7 @@ import { realDelay } from '../../../common/async/native-scheduling.js';
 import type { Clock } from '../../../common/time/clock.js';
 import { keyFamily } from '../../../spi/key-family.js';
 import type { ChannelSubscription, MessageListener, RedisLink } from '../../../spi/server-link.js';
+import { runInTime } from '../../../storage/deadlines/deadline.js';
 import { scripts } from './scripts.generated.js';
 import {
   MAX_UNACKED_BYTES,
@@ -24,6 +25,7 @@ interface ScriptCall {
   readonly what: string;
   readonly script: string;
   readonly args: readonly string[];
+  readonly notAfterMs?: number | undefined;
 }
 
 /** All keys share one cluster slot, because a script matches signals against patterns. */
@@ -85,6 +87,7 @@ export class RedisSignalStore implements SignalStore {
     isUnicast,
     isResend = false,
     retainMs,
+    notAfterMs,
     ackTimeoutMs,
   }: PublishRequest): Promise<readonly string[]> {
     const args = [id, envelope, String(retainMs), flag(isUnicast), String(ackTimeoutMs)];
@@ -93,6 +96,7 @@ export class RedisSignalStore implements SignalStore {
       what: 'send a signal',
       script: scripts.publish,
       args,
+      notAfterMs,
     })) as string[];
   }
 
@@ -108,9 +112,9 @@ export class RedisSignalStore implements SignalStore {
     this.address.close();
   }
 
-  private run({ what, script, args }: ScriptCall): Promise<unknown> {
+  private run({ what, script, args, notAfterMs }: ScriptCall): Promise<unknown> {
     this.ranAtMs = this.clock.now();
-    return this.link.run({ what, script, keys: this.keys, given: args });
+    return runInTime(this.link, { what, script, keys: this.keys, given: args }, notAfterMs);
   }
 }
 

@@ -2,6 +2,7 @@
 import type { CallerTimeout } from '../../../common/async/batcher.js';
 import { notificationTo } from '../../../storage/sql/notifications.js';
 import type { Bind } from '../../../storage/sql/statements.js';
+import { requestExpired, rowInTime } from '../../../storage/deadlines/deadline.js';
 import type { Address } from '../../signal-envelope.js';
 import { MAX_UNACKED_BYTES, CLAIM_TTL_MS, type PublishRequest } from '../../signal-store.js';
 import { retainedBox, waitKey } from './sql-subscriber.js';
@@ -30,7 +31,7 @@ export class SqlPublisher {
   async publish(request: PublishRequest): Promise<readonly string[]> {
     const { id, names, envelope, isUnicast, isResend, retainMs, ackTimeoutMs } = request;
     const content = encodeContent(envelope);
-    if (retainMs > 0) await this.retain(names[0] ?? '', content, retainMs);
+    if (retainMs > 0) await this.retain(request, content);
     const subscribers = await this.findSubscribers(names);
     const full = subscribers.filter(({ isFull }) => isFull).map(({ box }) => box);
     if (full.length > 0) await this.db.removeSubscribers('remove unresponsive subscribers', full);
@@ -125,14 +126,15 @@ export class SqlPublisher {
     return `${bind(this.claims.box)}, ${bind(id)}, '', ${now}, ${now} + ${CLAIM_TTL_MS}`;
   }
 
-  private async retain(name: string, content: string, forMs: number): Promise<void> {
+  private async retain({ names, retainMs, notAfterMs }: PublishRequest, content: string): Promise<void> {
     const { tables, now, sql } = this.db;
     const values = ['content', 'sent', 'expires'].map((column) => `${column} = ${sql.inserted(column)}`);
-    await this.db.query(
-      'retain a signal',
-      (bind) => `INSERT INTO ${tables.mail} ${COLUMNS}
-        VALUES (${bind(retainedBox(this.prefix))}, ${bind(escapeName(name))}, ${bind(content)}, ${now}, ${now} + ${Math.ceil(forMs)})
-        ${sql.upsert('box, id')} ${values.join(', ')}`,
-    );
+    const isRetained = await this.db.change('retain a signal', (bind) => {
+      const key = `${bind(retainedBox(this.prefix))}, ${bind(escapeName(names[0] ?? ''))}`;
+      const row = `${key}, ${bind(content)}, ${now}, ${now} + ${Math.ceil(retainMs)}`;
+      return `INSERT INTO ${tables.mail} ${COLUMNS} ${rowInTime(sql, row, notAfterMs)}
+        ${sql.upsert('box, id')} ${values.join(', ')}`;
+    });
+    if (!isRetained) throw requestExpired();
   }
 }

@@ -186,14 +186,18 @@ export class LogDocuments {
   }
 }
 
-/** Returns the same object if the entry has no effect. */
-function withEntry(log: StoredLog, { entry, position, base, reducer }: LogAppend, nowMs: number): StoredLog {
+/**
+ * Returns the same object if the entry has no effect. An admin action is written even then, because only the new version
+ * stops the delayed write of an earlier one.
+ */
+function withEntry(log: StoredLog, append: LogAppend, nowMs: number): StoredLog {
+  const { entry, position, base, reducer, notAfterMs } = append;
   const line = `${nowMs} ${entry}\n`;
   if (reducer) {
     const before = log.tail === '' && log.base !== undefined ? log.base : reducer.reduce(log.base, log.tail);
     const after = reducer.reduce(before, line);
     // based on the time, so that a generation is not reused after data loss
-    return after === before
+    return after === before && notAfterMs === undefined
       ? log
       : { generation: Math.max(log.generation + 1, nowMs), base: after, tail: '' };
   }

@@ -1,4 +1,5 @@
 import type { RedisLink } from '../../../../spi/server-link.js';
+import { runInTime } from '../../../../storage/deadlines/deadline.js';
 import {
   LOG_RETENTION_MS,
   type ExchangeResult,
@@ -32,12 +33,13 @@ export class RedisJobLogStore implements JobLogStore {
       String(generation),
       String(length),
     ]);
-    const [nowMs, ...parts] = (await this.link.run({
+    const step = {
       what: append ? 'record a job' : 'read the job records',
       script: scripts.exchange,
       keys: [this.key],
       given: [String(LOG_RETENTION_MS), ...added, ...(wanted === 'all' ? ['*'] : positionArgs)],
-    })) as [string, ...string[]];
+    };
+    const [nowMs, ...parts] = (await runInTime(this.link, step, append?.notAfterMs)) as [string, ...string[]];
     const pages: LogPage[] = [];
     for (let at = 0; at < parts.length; at += 4) {
       const [log = '', generation = '', base, tail = ''] = parts.slice(at, at + 4);

@@ -1,4 +1,5 @@
 import type { IndexedCollection, IndexedDocument } from '../../../../spi/indexed-collection.js';
+import { requestExpired } from '../../../../storage/deadlines/deadline.js';
 import type {
   DueRows,
   ScheduleChange,
@@ -35,14 +36,19 @@ export class IndexedScheduleStore implements ScheduleStore {
     return { nowMs, rows: documents.map(rowOf) };
   }
 
-  write(changes: readonly ScheduleChange[]): Promise<readonly boolean[]> {
-    return this.collection.write(
+  async write(changes: readonly ScheduleChange[], notAfterMs?: number): Promise<readonly boolean[]> {
+    const applied = await this.collection.write(
       changes.map(({ name, expected, row }) => ({
         id: this.idOf(name),
         expected,
         document: row && this.documentOf(row),
       })),
+      notAfterMs,
     );
+    // The server reports a passed deadline as a conflict.
+    const mayHaveExpired = notAfterMs !== undefined && !applied.includes(true);
+    if (mayHaveExpired && (await this.collection.nowMs()) > notAfterMs) throw requestExpired();
+    return applied;
   }
 
   async due(handler: string, limit: number, offset: number): Promise<DueRows> {

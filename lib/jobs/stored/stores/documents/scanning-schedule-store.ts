@@ -2,6 +2,7 @@ import type { Clock } from '../../../../common/time/clock.js';
 import { afterPartialWrite } from '../../../../storage/documents/partial-write.js';
 import { BackendError, isDenied } from '../../../../spi/backend-error.js';
 import type { DocumentCollection } from '../../../../spi/document-link.js';
+import { requestExpired } from '../../../../storage/deadlines/deadline.js';
 import type {
   DueRows,
   ScheduleChange,
@@ -46,8 +47,10 @@ export class ScanningScheduleStore implements ScheduleStore {
     return { nowMs, rows: rowsOf(stored) };
   }
 
-  async write(changes: readonly ScheduleChange[]): Promise<readonly boolean[]> {
-    const { stored } = await this.documents.read(changes.map(({ name }) => name));
+  async write(changes: readonly ScheduleChange[], notAfterMs = Infinity): Promise<readonly boolean[]> {
+    const { nowMs, stored } = await this.documents.read(changes.map(({ name }) => name));
+    // These servers have no condition on their time, so only its version protects a write that follows a timely read.
+    if (nowMs > notAfterMs) throw requestExpired();
     const excess = await this.excessOf(changes, stored);
     const outcomes = await Promise.allSettled(
       changes.map(async (change) => !excess.includes(change) && this.apply(change, stored)),

@@ -4,6 +4,7 @@ import { DIALECTS, type ByKind, type SqlDialect } from '../../../../storage/sql/
 import { notificationTo, notifierOf, type Notify } from '../../../../storage/sql/notifications.js';
 import { SCHEDULES, scheduleRoutine } from '../../../../storage/sql/schema/schedules.js';
 import { parameters, type Bind } from '../../../../storage/sql/statements.js';
+import { callInTime, requestExpired } from '../../../../storage/deadlines/deadline.js';
 import type {
   DueRows,
   ScheduleChange,
@@ -72,14 +73,16 @@ export class SqlScheduleStore implements ScheduleStore {
     });
   }
 
-  async write(changes: readonly ScheduleChange[]): Promise<readonly boolean[]> {
+  async write(changes: readonly ScheduleChange[], notAfterMs?: number): Promise<readonly boolean[]> {
     const sorted = changes.toSorted(byName);
     const document = sorted.map((change) => fieldsOf(this.prefix, change));
+    const call = await this.writeCall.get();
     const [digits = ''] = await this.link.ask({
       what: 'write stored jobs',
-      ...(await this.writeCall.get()),
+      ...(notAfterMs === undefined ? call : { text: callInTime(this.sql, call.text, 2, '0', notAfterMs) }),
       values: [this.prefix, changes.length, this.sql.encodeJson(JSON.stringify(document))],
     });
+    if (digits.length < changes.length) throw requestExpired();
     const applied = new Set(sorted.filter((_, index) => digits[index] === '1'));
     return changes.map((change) => applied.has(change));
   }
