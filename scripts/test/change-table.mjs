@@ -47,6 +47,7 @@ export const TABLE = [
   source('backends/redis/**', 'conformance/redlock', 'locks/call-cost/*'),
   source('{backends/{postgres,mysql},storage,cli}/**', 'storage/*'),
   source('{backends/{postgres,mysql},storage}/**', 'backends/sql/*'),
+  source('{core/server,storage/deadlines,jobs,queues,signals,latches}/**', 'faults/late-requests/*'),
   source('backends/memory/**', '{core,testing}/**/*'),
   source('backends/shared/**', '{backends,conformance,storage}/**/*'),
   source(
