@@ -38,6 +38,7 @@ export class MongodbDocuments implements DocumentCollection {
 
   async read(requests: readonly DocumentRequest[]): Promise<DocumentSnapshot> {
     const { connection, prefix } = this;
+    if (requests.length === 0) return { nowMs: await connection.serverTimeMs(), documents: [] };
     const ids = requests.map(({ name }) => prefix + name);
     const known = { $literal: requests.map(({ knownVersion }) => knownVersion ?? '') };
     const isKnown = {

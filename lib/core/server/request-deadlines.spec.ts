@@ -91,7 +91,7 @@ it('fails if the server keeps refusing the request', async () => {
 });
 
 it.each([
-  ['has timed out', (): Promise<void> => new Promise(() => undefined)],
+  ['has timed out', () => Promise.withResolvers<void>().promise],
   ['has lost its connection', () => Promise.reject(new BackendError('connection closed', 'unknown'))],
 ])('settles only after the deadline of a request that %s', async (_, fail) => {
   let deadlineMs = Infinity;

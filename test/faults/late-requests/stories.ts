@@ -42,7 +42,7 @@ async function controlOf(app: INestApplicationContext, name: string) {
 
 const register: Step = async (app, name) => {
   await app.get(JobService).register(name, { cron: NEW_YEAR }, () => undefined);
-  await until(async () => (await jobOf(app, name)) !== undefined);
+  await until(async () => (await jobOf(app, name)) !== undefined, 'the job is listed');
 };
 
 /** Leaves one dead letter, whose ID is in `letters`. */
