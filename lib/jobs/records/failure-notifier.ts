@@ -37,9 +37,8 @@ export class FailureNotifier {
     );
   }
 
-  notify(reported: JobRecord): void {
+  notify(record: JobRecord): void {
     const { events, shutdown } = this.context;
-    const record = shutdown.closing.aborted ? reported : withShutdownAdvice(reported);
     const { job, id, outcome, error = '', attempt, cause, reason } = record;
     events.alert({
       type: 'job-failed',
@@ -101,16 +100,4 @@ export class FailureNotifier {
     const all = this.providers ? [...markedMethods<JobListenerMetadata>(JOB_FAILED, this.providers)] : [];
     return all.filter(({ note }) => note.locks === this.name);
   }
-}
-
-/**
- * Without a SIGTERM listener, every deployment ends the process like a crash. The instance that has lost the run
- * probably had the same code as this one, so that is the likeliest cause.
- */
-function withShutdownAdvice(record: JobRecord): JobRecord {
-  const isLost = record.reason === 'not-started' || record.reason === 'crashed';
-  if (!isLost || process.listenerCount('SIGTERM') > 0) return record;
-  const advice =
-    'This process does not handle SIGTERM, so a deployment can cause this; call app.enableShutdownHooks().';
-  return { ...record, error: `${record.error} ${advice}` };
 }
