@@ -11,6 +11,7 @@ import {
   type Type,
 } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
+import { NestProviders } from '../nest/discovery/nest-providers.js';
 import { LockConfigurationError, show } from '../common/errors/errors.js';
 import { coerceOptions } from '../common/input/option-values.js';
 import { flag, readOptions } from '../common/input/option-checks.js';
@@ -155,9 +156,13 @@ function moduleOf(
   };
   const report: Provider = {
     provide: Symbol('startup report'),
-    inject: [token, optionsToken, LIBRARY_HOOKS],
-    useFactory: (locks: LockService, source: OptionsSource, libraries: LibraryHooks) =>
-      new StartupReport(locks, source, libraries, name),
+    inject: [token, optionsToken, LIBRARY_HOOKS, ModulesContainer],
+    useFactory: (
+      locks: LockService,
+      source: OptionsSource,
+      libraries: LibraryHooks,
+      modules: ModulesContainer,
+    ) => new StartupReport(locks, source, libraries, new NestProviders(modules), name),
   };
   return {
     module: LockModule,

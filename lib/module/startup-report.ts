@@ -1,10 +1,16 @@
 /** Reports a lock service's configuration at startup. */
+import { isProxy } from 'node:util/types';
 import type { OnModuleInit } from '@nestjs/common';
 import { mayContainSecret } from '../common/errors/redact.js';
 import { inputWarningsOf } from '../core/input/input-warnings.js';
 import { LockService } from '../locks/lock.service.js';
 import { RUNTIME } from '../locks/service-runtime.js';
 import { providerIdentity } from '../nest/internals/instrumented-providers.js';
+import { annotatedMethodsOf } from '../nest/discovery/annotated-methods.js';
+import { guardsOf } from '../nest/discovery/guard-record.js';
+import { methodLabel } from '../nest/discovery/method-label.js';
+import type { NestProviders } from '../nest/discovery/nest-providers.js';
+import { methodOf, scheduleOf } from '../nest/internals/schedule.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import type { LockModuleOptions } from './module-options.js';
@@ -24,6 +30,7 @@ export class StartupReport implements OnModuleInit {
     private readonly service: LockService,
     private readonly source: OptionsSource,
     private readonly libraries: Pick<LibraryHooks, 'transactionLibraries'>,
+    private readonly providers: NestProviders,
     private readonly name: string | undefined,
   ) {}
 
@@ -41,8 +48,26 @@ export class StartupReport implements OnModuleInit {
   private lineOf(context: RuntimeContext): string {
     const { prefix, identity } = context.server.settings;
     const libraries = announceLibraries(this.libraries.transactionLibraries).join(', ') || 'none';
-    return `Locks use ${context.traits.name}${locationOf(context)}; prefix "${prefix}"; identity "${identity}"; tracked transaction libraries: ${libraries}.`;
+    const unguarded = unguardedSchedules(this.providers).join(', ');
+    const everywhere = unguarded && `; scheduled methods that run on every instance: ${unguarded}`;
+    return `Locks use ${context.traits.name}${locationOf(context)}; prefix "${prefix}"; identity "${identity}"; tracked transaction libraries: ${libraries}${everywhere}.`;
   }
+}
+
+/** The labels of the methods that a scheduler of this process calls, and that have no decorator of this package. */
+function unguardedSchedules(providers: NestProviders): string[] {
+  const sites = new Set<string>();
+  for (const provider of providers) {
+    const { prototype } = provider;
+    if (!prototype || isProxy(prototype)) continue;
+    for (const [name] of annotatedMethodsOf(prototype)) {
+      const schedule = scheduleOf(methodOf(prototype, name));
+      if (!schedule || !provider.isStatic || !providers.fires(schedule)) continue;
+      if (!guardsOf(prototype).some(({ property }) => property === name))
+        sites.add(methodLabel(prototype, name));
+    }
+  }
+  return [...sites];
 }
 
 function checkSettings(context: RuntimeContext, settings: LockModuleOptions): void {

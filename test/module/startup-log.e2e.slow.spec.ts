@@ -1,7 +1,9 @@
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { ModuleRef } from '@nestjs/core';
+import { Cron, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
 import {
+  LeaderOnly,
   LeaderService,
   LockModule,
   LockService,
@@ -44,6 +46,38 @@ describe('the startup line', () => {
     expect(startupLines().sort()).toEqual([
       'Locks use custom at a:1, [::1]:2, database "shop"; prefix "eu"; identity "me"; tracked transaction libraries: none.',
       'Locks use memory (this process only); prefix "interlock"; identity "me"; tracked transaction libraries: none.',
+    ]);
+  });
+
+  it.each([
+    [{}, '; scheduled methods that run on every instance: Mails.remind, Mails.flush, Mails.warm.'],
+    [{ cronJobs: false, timeouts: false }, '; scheduled methods that run on every instance: Mails.flush.'],
+    [undefined, '.'],
+  ])('names the unguarded methods that a scheduler with the options %j calls', async (options, ending) => {
+    class Base {
+      @Timeout(3_600_000)
+      warm(): void {}
+    }
+    class Mails extends Base {
+      @Cron('0 3 1 1 *')
+      remind(): void {}
+
+      @Interval(3_600_000)
+      flush(): void {}
+
+      @Cron('0 3 1 1 *', { disabled: true })
+      disabled(): void {}
+
+      @Cron('0 3 1 1 *')
+      @LeaderOnly()
+      async guarded(): Promise<void> {}
+    }
+    const imports = [LockModule.forRoot(), ...(options ? [ScheduleModule.forRoot(options)] : [])];
+    app = await Test.createTestingModule({ imports, providers: [Mails] }).compile();
+    await app.init();
+    expect([startupLines().map((line) => line.split('libraries: none')[1]), lines.warn]).toEqual([
+      [ending],
+      [],
     ]);
   });
 
