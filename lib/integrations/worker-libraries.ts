@@ -6,18 +6,11 @@ import { isMap, isProxy, isSet } from 'node:util/types';
 import { runAsHandler } from '../core/boundaries/handler-scope.js';
 import { runUnawaited } from '../core/context/event-dispatch.js';
 import { annotatedMethodsOf } from '../nest/discovery/annotated-methods.js';
+import { hasWorkerMark } from '../nest/internals/worker-handlers.js';
 import { asTick } from '../nest/methods/handler-ticks.js';
 import { wrapTransparently, type Method } from '../nest/methods/method-wrapper.js';
 import { classOf, fieldsOf, hasMethods } from '../common/reflection.js';
 import { PATCHES } from '../nest/patching/patches.js';
-
-/** The metadata that marks a handler in @nestjs/bull, @ssut/nestjs-sqs, the pg-boss modules and nestjs-graphile-worker. */
-const METHOD_MARKS: ReadonlySet<unknown> = new Set([
-  'bull:module_queue_process',
-  Symbol.for('SQS_CONSUMER_METHOD'),
-  'PG_BOSS_JOB_METADATA',
-  Symbol.for('TASK_HANDLER_METADATA'),
-]);
 
 /** The metadata of the handler classes of @nestjs/cqrs, and their method. Sagas run commands. */
 const CLASS_MARKS = [
@@ -101,7 +94,7 @@ function trackBullMqWorker(prototype: object | undefined): void {
 
 function markedMethodsOf(prototype: object): string[] {
   return annotatedMethodsOf(prototype)
-    .filter(([, method]) => Reflect.getOwnMetadataKeys(method).some((mark) => METHOD_MARKS.has(mark)))
+    .filter(([, method]) => hasWorkerMark(method))
     .map(([name]) => name);
 }
 

@@ -3,6 +3,8 @@ import { quote } from '../common/errors/errors.js';
 import { BurstLogger } from '../nest/logging/burst-logger.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
+import { siteOf } from './definitions/job-definition.js';
+import type { NameClash } from './definitions/job-registry.js';
 
 interface LoggedJob {
   readonly job: string;
@@ -41,16 +43,18 @@ export class RunLogger {
     this.warnings.add({ source: handler, name: job }, () => this.context.log.warn(message));
   }
 
-  /** Two methods, with these labels, have one job name. */
-  nameClash(job: string, first: string, second: string): void {
-    const methods = first === second ? `Methods of two classes with the same name` : `${first} and ${second}`;
-    this.logger.error(
-      `${methods} are both the job ${quote(job)}, so they can take each other's ticks, and share one history and one pause. Rename a class or method, keep class names in your minifier, or name one of the jobs with @OncePerTick({ job: … }).`,
-    );
+  nameClash(clash: NameClash): void {
+    this.logger.error(nameClashMessage(clash));
   }
 
   flush(): void {
     this.errors.flush();
     this.warnings.flush();
   }
+}
+
+export function nameClashMessage(clash: NameClash): string {
+  const [first, second] = clash.map(siteOf);
+  const methods = first === second ? `Methods of two classes with the same name` : `${first} and ${second}`;
+  return `${methods} are both the job ${quote(clash[0].name)}, so they can take each other's ticks, and share one history and one pause. Rename a class or method, keep class names in your minifier, or name one of the jobs with @OncePerTick({ job: … }).`;
 }

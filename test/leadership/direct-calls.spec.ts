@@ -1,6 +1,6 @@
 /** The application calls a leader-only job itself, on a follower. */
 import { afterEach, describe, expect, it } from '@jest/globals';
-import { Controller, Inject, Injectable, Post, type Type } from '@nestjs/common';
+import { Controller, Inject, Injectable, Param, Post, SetMetadata, type Type } from '@nestjs/common';
 import { Cron, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
 import {
   LeaderOnly,
@@ -9,12 +9,15 @@ import {
   LockService,
   memory,
   MemoryServer,
+  NotLeaderError,
+  OncePerTick,
   OnElected,
   Sharded,
   type Shard,
 } from 'nestjs-interlock';
 import { OnSignal, SignalModule, SignalService } from 'nestjs-interlock/signals';
-import { filter, firstValueFrom } from 'rxjs';
+import { LockTestingModule } from 'nestjs-interlock/testing';
+import { filter, firstValueFrom, mergeMap, timer, type Observable } from 'rxjs';
 import { serve, type HttpApp } from '../support/apps/http-app.js';
 import { recordLog } from '../support/apps/log-recorder.js';
 import { until } from '../support/until.js';
@@ -27,8 +30,15 @@ afterEach(() => void Object.assign(calls, { made: 0, run: 0 }));
 class Backups {
   @Cron('0 1 1 1 *')
   @LeaderOnly()
-  async create(): Promise<void> {
+  async create(_customer?: string): Promise<void> {
     calls.run++;
+  }
+
+  @Cron('0 1 1 1 *')
+  @OncePerTick()
+  async report(): Promise<string> {
+    calls.run++;
+    return 'report';
   }
 }
 
@@ -41,6 +51,26 @@ class Api {
     await this.backups.create();
   }
 
+  @Post('awaited/:customer')
+  async runFor(@Param('customer') customer: string): Promise<void> {
+    await this.backups.create(customer);
+  }
+
+  @Post(['ignored', 'ignored/:customer'])
+  start(@Param('customer') customer?: string): void {
+    void this.backups.create(customer);
+  }
+
+  @Post('observable')
+  observe(): Observable<unknown> {
+    return timer(1).pipe(mergeMap(() => this.backups.create()));
+  }
+
+  @Post('report')
+  report(): Promise<string> {
+    return this.backups.report();
+  }
+
   @OnSignal('back-up')
   async onSignal(): Promise<void> {
     await this.backups.create();
@@ -48,26 +78,84 @@ class Api {
   }
 }
 
-async function startFollower(hasScheduler = true): Promise<HttpApp> {
+/** Has no dependency that shows its way to the job. */
+@Controller('unlisted')
+class Unlisted {
+  static backups: Backups;
+
+  @Post()
+  async runNow(): Promise<void> {
+    await Unlisted.backups.create();
+  }
+}
+
+async function startFollower({
+  hasScheduler = true,
+  ...options
+}: { hasScheduler?: boolean; requestScope?: boolean } = {}) {
   const server = new MemoryServer();
   const start = (scheduler: boolean): Promise<HttpApp> => {
-    const modules = [LockModule.forRoot({ backend: memory({ server }) }), SignalModule.forRoot()];
-    const imports = scheduler ? [...modules, ScheduleModule.forRoot()] : modules;
-    return serve({ imports, controllers: [Api], providers: [Backups] });
+    const locks = LockModule.forRoot({ backend: memory({ server }), ...options });
+    const imports = [locks, SignalModule.forRoot(), ...(scheduler ? [ScheduleModule.forRoot()] : [])];
+    return serve({ imports, controllers: [Api, Unlisted], providers: [Backups] });
   };
-  await (await start(true)).app.get(LeaderService).waitForLeadership();
+  const leader = await start(true);
+  await leader.app.get(LeaderService).waitForLeadership();
   const follower = await start(hasScheduler);
+  Unlisted.backups = follower.app.get(Backups);
   log.warn.length = 0;
   return follower;
 }
 
-it.each([true, false])('a route warns once (scheduler in its process: %s)', async (hasScheduler) => {
-  const { post } = await startFollower(hasScheduler);
-  expect([(await post('/')).status, (await post('/')).status, calls.run]).toEqual([201, 201, 0]);
-  expect(log.warn).toEqual([
-    expect.stringMatching(/^Backups\.create was called directly.*trigger\("Backups\.create"\)/),
-  ]);
+it.each([
+  ['a route', '/', {}],
+  ['a route with requestScope: false', '/', { requestScope: false }],
+  ['a route in a process without a scheduler', '/', { hasScheduler: false }],
+  ['a route that does not await the call', '/ignored', {}],
+  ['the Observable of a route', '/observable', {}],
+  ['a route that reaches the job without injection', '/unlisted', {}],
+] as const)('%s has the leader run the job', async (_name, path, options) => {
+  const { post } = await startFollower(options);
+  expect((await post(path)).status).toBe(201);
+  await until(() => calls.run === 1, 'the leader has run it');
+  expect(log.warn).toEqual([]);
 });
+
+it('a call with arguments fails its route, and is only logged if the route does not await it', async () => {
+  const { post } = await startFollower();
+  expect(await post('/ignored/ada')).toMatchObject({ status: 201 });
+  await until(() => log.warn.length > 0, 'the refusal is logged');
+  expect(log.warn).toEqual([expect.stringMatching(/^Backups\.create did not run.*does not lead/)]);
+  expect(await post('/awaited/ada')).toMatchObject({ status: 503, body: { code: 'NOT_LEADER' } });
+});
+
+it('a process without a scheduler leaves a once-per-tick job to the instance that has it', async () => {
+  const { post } = await startFollower({ hasScheduler: false });
+  expect(await post('/report')).toMatchObject({ status: 201, body: '' });
+  await until(() => calls.run === 1, 'the other instance has run it');
+});
+
+it.each([
+  ['real', () => LockModule.forRoot()],
+  ['pass-through', () => LockTestingModule.passThrough()],
+])('a once-per-tick job that no instance schedules runs in the route, under %s locks', async (_, locks) => {
+  const { post } = await serve({ imports: [locks()], controllers: [Api], providers: [Backups] });
+  expect(await post('/report')).toMatchObject({ status: 201, body: 'report' });
+});
+
+it.each(['bull:module_queue_process', 'PG_BOSS_JOB_METADATA'])(
+  'the handler of a worker library with the mark %s throws on a follower',
+  async (mark) => {
+    class Mails {
+      @SetMetadata(mark, {})
+      @LeaderOnly()
+      async send(_job: object): Promise<void> {}
+    }
+    const leadership = { candidate: false };
+    const { app } = await serve({ imports: [LockModule.forRoot({ leadership })], providers: [Mails] });
+    await expect(app.get(Mails).send({ moveToDelayed: () => undefined })).rejects.toThrow(NotLeaderError);
+  },
+);
 
 it('a signal, which the leader receives too, causes no warning', async () => {
   const { app } = await startFollower();

@@ -10,6 +10,7 @@ import { BlockedTicks } from './blocked-ticks.js';
 import { DeclinedTicks } from './declined-ticks.js';
 import { JobLogClient } from './job-log-client.js';
 import { LocalShardRuns } from './local-shard-runs.js';
+import { recordManualStart } from './manual-start.js';
 import { Membership } from './membership.js';
 import { RecordClaims } from './record-claims.js';
 import type { RunAlert, RunEnding, RunJournal, RunStart, StartedRun } from './run-journal.js';
@@ -59,6 +60,10 @@ export class RunRecorder implements RunJournal, RecorderParts {
 
   begin(start: RunStart): Promise<StartedRun | Refusal> {
     return this.starter.begin(start);
+  }
+
+  beginManual(job: JobDefinition, unrecorded: StartedRun): Promise<StartedRun> {
+    return recordManualStart(this, job, unrecorded);
   }
 
   end(job: JobDefinition, started: StartedRun, ending: RunEnding, lines: readonly LogLine[]): void {

@@ -2,6 +2,7 @@
 import type { Lease } from '../../core/lease/lease.interface.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { isRequest } from '../../nest/methods/handler-requests.js';
+import { manualCallAt, type ManualCall } from '../../nest/methods/manual-call.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import type { JobRegistry } from '../definitions/job-registry.js';
 import type { TickCall } from '../definitions/tick-call.js';
@@ -16,7 +17,9 @@ type Kind<Name, Fields = unknown> = Readonly<{ kind: Name; call: ScheduledCall }
 export type Tick = Kind<'tick', { job: JobDefinition; tick: DueTick }>;
 /** Application code has called the method. Nest's `@Interval` and `@Timeout` leave no mark, so they count too. */
 export type Direct = Kind<'direct', { job: JobDefinition; tick: DueTick }>;
-/** A retry, manual run, catch-up or dependent run, whose start is recorded, has reached `@OncePerTick`. */
+/** A route has called the method. Without `job`, this process does not schedule it, or another decorator starts the run. */
+export type Manual = Kind<'manual', { job: JobDefinition | undefined; manual: ManualCall }>;
+/** A retry, triggered run, catch-up or dependent run, whose start is recorded, has reached `@OncePerTick`. */
 export type Requested = Kind<'requested', { scope: RunScope }>;
 /** A run that has started, of any kind, has reached another decorator. If that is a cron tick's run, it `ownsTick`. */
 export type Inner = Kind<'inner', { scope: RunScope; ownsTick: boolean }>;
@@ -37,23 +40,27 @@ export class CallClassifier {
   ) {}
 
   /** For `@LeaderOnly`, `@Locked` and `@Sharded`. */
-  ofGuard(call: ScheduledCall): Handler | Tick | Direct | Inner | Untracked {
+  ofGuard(call: ScheduledCall): Handler | Manual | Tick | Direct | Inner | Untracked {
     const job = this.registry.jobOf(call);
     if (isRequest(call.site, call.property)) return { kind: 'handler', call, job };
     const scope = job && scopeOf(job.name);
     const ownsTick = call.schedule.kind === 'cron' && scope?.order.cause === 'cron';
     if (scope) return { kind: 'inner', call, scope, ownsTick };
+    const manual = manualCallAt(call.site);
+    if (manual) return { kind: 'manual', call, job: job?.isOncePerTick ? undefined : job, manual };
     if (!job || job.isOncePerTick) return { kind: 'untracked', call };
     const tick = this.scheduler.tickOf(job, call);
     return { kind: tick.origin === 'call' ? 'direct' : 'tick', call, job, tick };
   }
 
   /** For `@OncePerTick` and registered jobs. */
-  ofOncePerTick(call: TickCall): Reentrant | Handler | Requested | Tick | Direct | ClaimOnly {
+  ofOncePerTick(call: TickCall): Reentrant | Handler | Manual | Requested | Tick | Direct | ClaimOnly {
     const claimed = this.claimer.enclosing(call.settings.job);
     if (claimed) return { kind: 'reentrant', call, lease: claimed.lease };
     const job = this.registry.get(call.settings.job);
     if (call.isRequest) return { kind: 'handler', call, job };
+    const manual = manualCallAt(call.site);
+    if (manual) return { kind: 'manual', call, job, manual };
     const scope = scopeOf(call.settings.job);
     if (scope?.isRecorded) return { kind: 'requested', call, scope };
     const tick = this.scheduler.claimedTickOf(call);

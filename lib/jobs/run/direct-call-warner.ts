@@ -4,7 +4,7 @@ import { guardsOf } from '../../nest/discovery/guard-record.js';
 import { methodLabel } from '../../nest/discovery/method-label.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
 import { runStorage } from '../../nest/methods/run-storage.js';
-import { isInRoute } from '../../nest/handlers/route-calls.js';
+import { currentRoute } from '../../nest/handlers/route-calls.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { TickCall } from '../definitions/tick-call.js';
 import { isInTick } from '../schedule/trigger.js';
@@ -29,11 +29,12 @@ export class DirectCallWarner {
   }
 
   /**
-   * Call when a call of `@LeaderOnly` or `@Sharded` begins. Returns the warning for a skip if a route has made the call.
-   * Any other caller may run on every instance, so that one of them does the work. So may a timer that a route has restarted.
+   * Call when a call of `@LeaderOnly` or `@Sharded` begins. Returns the warning for a skip if a listener or timer of a
+   * route has made the call. Any other caller may run on every instance, so that one of them does the work. So may a
+   * cron timer that a route has restarted.
    */
   warningFor(call: ScheduledCall): ((why: string) => void) | undefined {
-    if (!isInRoute() || isInJob()) return undefined;
+    if (!currentRoute() || isInJob()) return undefined;
     return (why) => this.warn(call.site, jobNameOf(call), why);
   }
 
@@ -68,7 +69,7 @@ function isInJob(): boolean {
 }
 
 /** Does not use the registry, because a process without a scheduler can call a job that only other processes have. */
-function jobNameOf({ site, self, property }: ScheduledCall): string {
+export function jobNameOf({ site, self, property }: ScheduledCall): string {
   if (property === undefined) return site;
   const perTick = guardsOf(self).find((one) => one.kind === 'once-per-tick' && one.property === property);
   return perTick?.subjectOf?.(self) ?? methodLabel(self, property);

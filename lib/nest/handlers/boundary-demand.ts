@@ -14,8 +14,8 @@ import { isLockServiceToken } from '../tokens/lock.tokens.js';
 /** These give access to any provider at run time. A CQRS bus finds its handlers this way. */
 const LOCATORS: ReadonlySet<unknown> = new Set([ModuleRef, ModulesContainer, LazyModuleLoader]);
 
-/** `request-locks` are those with `holdUntil: 'request'`. A `placed-job` runs only on a leader or an owner of shards. */
-type Wanted = 'request-locks' | 'any-lock' | 'placed-job';
+/** `request-locks` are those with `holdUntil: 'request'`. A `job` is a guarded, scheduled method. */
+type Wanted = 'request-locks' | 'any-lock' | 'job';
 
 /**
  * Returns the prototypes of the providers and controllers that declare such a lock or job, or can call a lock service,
@@ -29,12 +29,15 @@ export function prototypesReaching(
     ...one.providers.values(),
     ...one.controllers.values(),
   ]);
-  const globals = [...modules.values()].flatMap(globalEnhancersOf);
+  // Only the call of a handler counts as that of a route, and not the call of an enhancer.
+  const globals = wanted === 'job' ? [] : [...modules.values()].flatMap(globalEnhancersOf);
   const dependents = new Map<Wrapper, Wrapper[]>();
   const needing = new Set<Wrapper>();
   // Both loops also visit the entries that they add.
   const all = new Set([...hosts, ...globals]);
   for (const wrapper of all) {
+    // No service of this package calls a job for its caller.
+    if (wanted === 'job' && isOwnToken(wrapper.token)) continue;
     const prototype = decoratedPrototypeOf(wrapper);
     if (isSource(wrapper, prototype, wanted)) needing.add(wrapper);
     // A lock interceptor uses its service only with the options that it declares.
@@ -49,13 +52,13 @@ export function prototypesReaching(
   return new Set((globals.some((one) => needing.has(one)) ? hosts : [...needing]).map(prototypeOf));
 }
 
-export function hasPlacedJob(prototype: object | undefined): boolean {
+export function hasGuardedJob(prototype: object | undefined): boolean {
   if (!prototype) return false;
-  return guardsOf(prototype).some(
-    ({ kind, property }) =>
-      (kind === 'leader-only' || kind === 'sharded') &&
-      scheduleOf(methodOf(prototype, property)) !== undefined,
-  );
+  return guardsOf(prototype).some(({ property }) => scheduleOf(methodOf(prototype, property)) !== undefined);
+}
+
+function isOwnToken(token: unknown): boolean {
+  return typeof token === 'symbol' && Symbol.keyFor(token)?.startsWith('nestjs-interlock.') === true;
 }
 
 function decoratedPrototypeOf(wrapper: Wrapper): object | undefined {
@@ -68,8 +71,7 @@ function isSource(wrapper: Wrapper, prototype: object | undefined, wanted: Wante
   // Nest 11 resolves the dependencies of a request-scoped provider only on its first request.
   if (wrapper.scope === Scope.REQUEST) return true;
   // The scheduler's registry can fire any job.
-  if (wanted === 'placed-job')
-    return hasMethods(prototypeOf(wrapper), 'getCronJobs') || hasPlacedJob(prototype);
+  if (wanted === 'job') return hasMethods(prototypeOf(wrapper), 'getCronJobs') || hasGuardedJob(prototype);
   if (!prototype) return false;
   return wanted === 'any-lock' ? declaredLocksOf(prototype).length > 0 : declaresRequestLock(prototype);
 }

@@ -3,13 +3,13 @@ import { enclosingScopes, markWorkSkipped } from '../../core/context/context.js'
 import { findRequestScope } from '../../core/boundaries/request-scope.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import type { ScheduledCall } from '../internals/schedule.js';
+import { manualCallAt, type ManualRefusal } from './manual-call.js';
 
 /** The `reason` in the record of a run that a decorator has skipped. */
 export type RefusalCode = 'guard' | 'overlap' | 'shutdown';
 
 /** The reason why a call does not run. Logic reads the code; the sentence is for people. */
-export interface Refusal {
-  readonly why: string;
+export interface Refusal extends Omit<ManualRefusal, 'key'> {
   /** Default: `guard`. */
   readonly code?: RefusalCode;
 }
@@ -62,7 +62,7 @@ export interface AdmissionSteps<G = CallGrant> {
    * tick. But other code may hold the key, so the tick is remembered, and recorded as skipped if no run appears.
    */
   decline(key: string, why: string): void;
-  /** Call if the work belongs to another instance. Set only for a route's own call, which then runs nowhere. */
+  /** Call if the work belongs to another instance. Set only for a listener or timer of a route, whose call runs nowhere. */
   readonly onWrongInstance?: ((why: string) => void) | undefined;
 }
 
@@ -117,12 +117,15 @@ export function markDeclined(site: string): void {
   for (const { lease, open } of enclosingScopes()) if (open) lease.observer?.onDeclined(site);
 }
 
-/** Reports a skipped call to the lock, message and run that enclose it, and as an event. */
+/** Reports a skipped call to the lock, message, route and run that enclose it, and as an event. */
 export function skipCall(
   { shutdown, events }: RuntimeContext,
   jobs: Pick<JobTracker, 'markSkipped'>,
-  { site, key, why, code = 'guard' }: Refusal & { readonly site: string; readonly key: string },
+  refusal: Refusal & { readonly site: string; readonly key: string },
 ): undefined {
+  const { site, key, why, code = 'guard' } = refusal;
+  const manual = manualCallAt(site);
+  if (manual) manual.refusal = code === 'overlap' ? { ...refusal, isBusy: true } : refusal;
   if (shutdown.closing.aborted) markWorkSkipped();
   findRequestScope()?.onSkip?.(site, why, code);
   jobs.markSkipped(site, why, code);

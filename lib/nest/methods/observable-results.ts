@@ -55,8 +55,13 @@ export function assertHandlerResult(method: MethodDeclaration, self: object): vo
     `${site} is guarded and returned an Observable without declaring that type. Nothing has subscribed to it. ${remedy}`,
   );
   nestLogSink('LockService').error(error.message);
+  throw asLogged(error);
+}
+
+/** Marks an error for {@link handledIfLogged}. */
+export function asLogged(error: Error): Error {
   loggedErrors.add(error);
-  throw error;
+  return error;
 }
 
 /**

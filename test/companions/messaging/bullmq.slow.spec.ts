@@ -13,7 +13,7 @@ import { Test } from '@nestjs/testing';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Queue, type Job } from 'bullmq';
 import { Redis } from 'ioredis';
-import { currentLease, Locked, LockModule, LockService } from 'nestjs-interlock';
+import { currentLease, LeaderOnly, LeaderService, Locked, LockModule, LockService } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
 import { Gate } from '../../support/gate.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
@@ -167,3 +167,29 @@ async function lockedKeys(): Promise<string[]> {
   await locks.stop();
   return keys;
 }
+
+test('a follower postpones the jobs of a @LeaderOnly processor, and uses up none of their attempts', async () => {
+  @Processor('mails', { concurrency: 5 })
+  class LeaderMails extends WorkerHost {
+    @LeaderOnly()
+    async process(_job: Job<Mail>): Promise<void> {
+      sent++;
+    }
+  }
+  const start = async (candidate: boolean): Promise<INestApplicationContext> => {
+    const imports = [
+      LockModule.forRoot({ backend: redis(server.url), prefix: PREFIX, leadership: { candidate } }),
+      BullModule.registerQueue({ name: 'mails', connection: { host: '127.0.0.1', port: server.port } }),
+    ];
+    const app = await Test.createTestingModule({ imports, providers: [LeaderMails] }).compile();
+    open.add(app);
+    return app.init();
+  };
+  let received = 0;
+  (await start(false)).get(LeaderMails).worker.on('active', () => received++);
+  await queue.addBulk(Array.from({ length: CUSTOMERS }, () => ({ name: 'mail', data: { customer: 'ada' } })));
+  await until(() => received > 5, 'the follower has given up its first jobs');
+  await (await start(true)).get(LeaderService).waitForLeadership();
+  await until(async () => (await queue.getCompletedCount()) === CUSTOMERS, 'all jobs are completed');
+  expect([sent, await queue.getFailedCount()]).toEqual([CUSTOMERS, 0]);
+});

@@ -2,9 +2,9 @@ import { describe, expect, it } from '@jest/globals';
 import { Inject, type Type } from '@nestjs/common';
 import { Cron, Interval, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { JobHandler, LeaderOnly, OncePerTick, Sharded } from 'nestjs-interlock';
-import { runAsRoute } from '../../../lib/nest/handlers/route-calls.js';
 import type { Instance } from '../../models/jobs/cluster.js';
-import { ClusterFixture } from '../support/cluster-fixture.js';
+import { afterRoute, asRoute } from '../support/as-route.js';
+import { ClusterFixture, hang } from '../support/cluster-fixture.js';
 import { providerWith } from '../support/provider-with.js';
 
 const fixture = new ClusterFixture();
@@ -57,15 +57,11 @@ describe('a direct call of a @OncePerTick method', () => {
 describe.each<[string, () => MethodDecorator]>([
   ['@LeaderOnly', () => LeaderOnly()],
   ['@Sharded', () => Sharded({ group: 'imports', shards: 1 }) as MethodDecorator],
-])('a route that calls a %s method on the instance that does not run it', (_name, guard) => {
-  it.each<[string, () => MethodDecorator]>([
-    ['@Cron', () => Cron('0 5 * * *')],
-    ['@Interval', () => Interval(3_600_000)],
-    ['@Timeout', () => Timeout(3_600_000)],
-  ])('with %s warns once, and names a trigger that runs it', async (_timer, timer) => {
-    const both = [await start([timer(), guard()]), await start([timer(), guard()])];
+])('a direct call of a %s method on the instance that does not run it', (_name, guard) => {
+  it('warns once if a route has left it to a timer, and names a trigger that runs it', async () => {
+    const both = [await start([Cron('0 5 * * *'), guard()]), await start([Cron('0 5 * * *'), guard()])];
     await fixture.pass(30_000);
-    for (const one of [...both, ...both]) await runAsRoute(() => one.call());
+    for (const one of [...both, ...both]) await afterRoute(() => one.call());
     expect([fixture.ran.length, fixture.logged]).toEqual([
       2,
       [expect.stringMatching(/^Job\.run was called directly and did not run.*trigger\("Job\.run"\)/)],
@@ -74,15 +70,6 @@ describe.each<[string, () => MethodDecorator]>([
     await both[1]!.jobs.trigger('Job.run');
     await fixture.pass(10_000);
     expect(fixture.ran).toHaveLength(3);
-  });
-
-  it('warns if the application fires the timer itself', async () => {
-    const both = [await start([nightly(), guard()]), await start([nightly(), guard()])];
-    await fixture.pass(30_000);
-    for (const { app } of both)
-      await runAsRoute(() => app.get(SchedulerRegistry).getCronJob('nightly').fireOnTick());
-    await fixture.pass(1_000);
-    expect(fixture.logged).toEqual([expect.stringContaining('Job.run was called directly')]);
   });
 
   it('is silent in the ticks of a cron job that a route has restarted', async () => {
@@ -95,7 +82,7 @@ describe.each<[string, () => MethodDecorator]>([
     for (const { app } of [await fixture.start(providers), await fixture.start(providers)]) {
       const timer = app.get(SchedulerRegistry).getCronJob('caller');
       void timer.stop();
-      runAsRoute(() => timer.start());
+      void asRoute(() => (timer.start(), hang()));
     }
     await fixture.pass(40_000);
     expect([calls, fixture.logged]).toEqual([8, []]);
@@ -104,7 +91,7 @@ describe.each<[string, () => MethodDecorator]>([
   it('is silent without a schedule', async () => {
     const both = [await start([guard()]), await start([guard()])];
     await fixture.pass(30_000);
-    for (const one of both) await runAsRoute(() => one.call());
+    for (const one of both) await asRoute(() => one.call());
     expect([fixture.ran.length, fixture.logged]).toEqual([1, []]);
   });
 

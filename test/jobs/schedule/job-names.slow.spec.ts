@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import type { Provider } from '@nestjs/common';
+import type { Provider, Type } from '@nestjs/common';
 import { Cron, Interval, SchedulerRegistry } from '@nestjs/schedule';
 import { LeaderOnly, Locked, OncePerKey, OncePerTick, Sharded } from 'nestjs-interlock';
 import { ClusterFixture } from '../support/cluster-fixture.js';
@@ -18,15 +18,25 @@ const GUARDS: [string, (id: string) => MethodDecorator][] = [
 ];
 
 describe('two scheduled methods with one job name', () => {
-  it.each(GUARDS)('are logged at startup with %s', async (_, guard) => {
-    await fixture.start(() => [job('Mails', cron(), guard('a')), job('Mails', cron(), guard('b'))]);
-    expect(fixture.logged).toEqual([expect.stringMatching(CLASH)]);
+  it.each(GUARDS)('fail the startup with %s', async (_, guard) => {
+    const jobs = [job('Mails', cron(), guard('a')), job('Mails', cron(), guard('b'))];
+    await expect(fixture.start(() => jobs)).rejects.toThrow(CLASH);
+  });
+
+  it('are not suspected in one class under two tokens, or in two subclasses', async () => {
+    const Mails = job('Mails', cron(), LeaderOnly()) as Type<object>;
+    class Daily extends Mails {}
+    class Weekly extends Mails {}
+    await fixture.start(() => [Mails, { provide: 'second', useClass: Mails }, Daily, Weekly]);
+    await fixture.pass(11_000);
+    expect(fixture.ran).toHaveLength(3);
   });
 
   it('are both named if one has taken the name with @OncePerTick', async () => {
     const named = job('Letters', cron(), OncePerTick({ job: 'Mails.run' }));
-    await fixture.start(() => [job('Mails', cron(), LeaderOnly()), named]);
-    expect(fixture.logged).toEqual([expect.stringMatching(/^Mails\.run and Letters\.run are both the job/)]);
+    await expect(fixture.start(() => [job('Mails', cron(), LeaderOnly()), named])).rejects.toThrow(
+      /^Mails\.run and Letters\.run are both the job/,
+    );
   });
 
   it('are logged only when the disabled one is started', async () => {

@@ -3,13 +3,10 @@ import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
 import { LeaderOnly, LockModule } from 'nestjs-interlock';
 import { redis } from 'nestjs-interlock/redis';
-import { recordLog } from '../../support/apps/log-recorder.js';
 import { RedisServer } from '../../support/servers/redis-server.js';
 import { providerWith } from '../support/provider-with.js';
 
-const log = recordLog();
-
-test('an application with two jobs of one name starts on a server, and logs the clash', async () => {
+test('an application with two jobs of one name does not start on a server', async () => {
   await using server = await RedisServer.start();
   const module = await Test.createTestingModule({
     imports: [
@@ -18,6 +15,7 @@ test('an application with two jobs of one name starts on a server, and logs the 
     ],
     providers: [1, 2].map(() => providerWith([Cron('0 3 * * *'), LeaderOnly()], () => undefined)),
   }).compile();
-  await (await module.init()).close();
-  expect(log.error).toEqual([expect.stringContaining('are both the job "Job.run"')]);
+  const app = module.createNestApplication({ logger: false });
+  await expect(app.init()).rejects.toThrow('are both the job "Job.run"');
+  await app.close();
 });

@@ -830,8 +830,7 @@ if (IS_NEWEST_NEST) {
       if (name === '@LeaderOnly') await until(() => app.get(LeaderService).isLeader());
       log.warn.length = 0;
       for (const _ of [1, 2]) expect((await send(isCalledDirectly ? '/direct' : '/')).status).toBe(200);
-      // A direct call of a job has a warning of its own.
-      return log.warn.filter((line) => !line.includes('was called directly'));
+      return log.warn;
     }
 
     test('warns once of a streamed iterable', async () => {
