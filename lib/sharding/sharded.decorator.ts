@@ -6,6 +6,7 @@ import { shardSettings, type ShardOptions } from './shard-settings.js';
 import type { Shard } from './shard.js';
 import type { ShardService } from './shard.service.js';
 import { guardedMethod } from '../nest/methods/guarded-method.js';
+import { handledIfRefused } from '../nest/methods/manual-call.js';
 import { wrapMethod } from '../nest/methods/method-wrapper.js';
 import { withFallback } from '../nest/tokens/service-fallback.js';
 import {
@@ -67,7 +68,7 @@ export function Sharded(
     const guard: ShardedGuard = { kind: 'sharded', property, subject: group, locks, sharding };
     recordGuard(target, guard);
 
-    const wrapper = wrapMethod(method, property, async (self) => {
+    const run = async (self: object): Promise<unknown> => {
       const service = withFallback('shards', serviceOf(self, token), self) as ShardService | null | undefined;
       if (!service) throw missingServiceError(self, locks, site);
       if (!service.run || isAutomaticMock(service)) throw mockedServiceError(token, 'ShardService', site);
@@ -77,7 +78,8 @@ export function Sharded(
         invoke({ decorator: DECORATOR, site, lazy: 'reject' }, method, self, [shards]);
       const hasTimeLimit = timeLimitTest(self, property);
       return service.run({ site, sharding, guard: wrapper, body, scheduled, hasTimeLimit });
-    });
+    };
+    const wrapper = wrapMethod(method, property, (self) => handledIfRefused(run(self)));
     Object.assign(descriptor, { value: wrapper });
   };
 }

@@ -86,7 +86,9 @@ describe.each<[string, () => MethodDecorator]>([
       const method = descriptor.value as () => unknown;
       descriptor.value = async function (this: unknown) {
         calls++;
-        await new Promise((resolve) => void setTimeout(resolve, 10_000));
+        await new Promise((resolve) => {
+          setTimeout(resolve, 10_000);
+        });
         return method.call(this);
       };
     };

@@ -10,6 +10,7 @@ export interface Mutant {
     | 'one-offs'
     | 'late-ticks'
     | 'delayed-ticks'
+    | 'route-calls'
     | 'blocking'
     | 'slow-shards'
     | 'dropped-retries'
@@ -23,6 +24,18 @@ export interface Mutant {
 }
 
 export const MUTANTS: readonly Mutant[] = [
+  {
+    name: "a route's call is skipped on a follower",
+    violation: 'succeeded without a run',
+    scenario: 'route-calls',
+    patches: [{ file: 'jobs/run/manual-calls.ts', find: 'if (!refusal ||', replace: 'if (true ||' }],
+  },
+  {
+    name: 'a timer that has outlived its route requests runs',
+    violation: 'ran too often',
+    scenario: 'route-calls',
+    patches: [{ file: 'jobs/run/manual-calls.ts', find: '!route.isOpen || ', replace: '' }],
+  },
   {
     name: 'missed ticks are not reported',
     violation: 'was lost',

@@ -12,6 +12,7 @@ import {
   slowShardsPlanOf,
   stallsPlanOf,
 } from './plan.js';
+import { simulateRouteCalls } from './route-calls.js';
 import { simulate } from './simulation.js';
 
 /** The ways to run a seed. */
@@ -27,6 +28,8 @@ export const SCENARIOS = {
   'late-ticks': simulateLateTicks,
   /** Lets a new instance run the current ticks just before an old one runs those that an outage has delayed. */
   'delayed-ticks': (seed: number) => simulate(seed, delayedTicksPlanOf(seed)),
+  /** Routes call a job on any instance, through restarts and short outages. */
+  'route-calls': simulateRouteCalls,
   /** Lets runs hang undisturbed. */
   blocking: (seed: number) => simulate(seed, blockingPlanOf(seed)),
   /** Removes, cancels, pauses and resumes a job while its retries are pending. */

@@ -247,17 +247,6 @@ describe('TickOracle', () => {
     expect(isComplete(oracle, 2)).toBe(true);
   });
 
-  it.each([
-    ['may have missed ticks before', 3, true],
-    ['may have missed ticks before', 2, false],
-    ['may have missed ticks before', 4, false],
-    ['has unrecorded ticks up to', 3, false],
-  ])('judges a gap before tick 3 after the warning "%s" tick %d', (text, tick, expected) => {
-    const oracle = oracleAfter([0], [3], [4]);
-    oracle.warn(`job ${text} ${new Date(tick * TICK_MS).toISOString()}; and so on.`);
-    expect(isComplete(oracle, 4)).toBe(expected);
-  });
-
   it('lets only a new leader skip ticks, and only after a short handoff', () => {
     expect(isComplete(oracleAfter([0, 1n], [3, 2n]), 3)).toBe(true);
     expect(isComplete(oracleAfter([0, 1n], [3, 1n]), 3)).toBe(false);

@@ -20,8 +20,6 @@ export interface TickRun {
 export class TickOracle {
   private readonly runs = new BoundedMap<TickRun & { readonly atMs: number }>();
   private readonly reported = new BoundedMap<true>();
-  /** The times before which the job's history could no longer show whether ticks have run. */
-  private readonly unauditedUntil = new BoundedMap<number>();
   private readonly records = new BoundedMap<string>();
   /** When the history first showed that an instance had started each tick. */
   private readonly confirmedMs = new BoundedMap<number>();
@@ -76,11 +74,9 @@ export class TickOracle {
     }
   }
 
-  /** Takes a warning about the job. One kind replaces the report of ticks that were audited too late. */
+  /** Takes a warning about the job. */
   warn(line: string): void {
     this.report.note(this.job, `warning: ${line}`);
-    const date = /may have missed ticks before (\S+);/.exec(line)?.[1];
-    if (date !== undefined) this.unauditedUntil.set(date, Date.parse(date));
   }
 
   /** Takes a record of the job's history. A superseded tick needs no report. */
@@ -96,8 +92,7 @@ export class TickOracle {
   outstanding(fromMs: number, toMs: number): Violation[] {
     const missing: number[] = [];
     for (let tickMs = Math.ceil(fromMs / TICK_MS) * TICK_MS; tickMs <= toMs; tickMs += TICK_MS) {
-      if (!this.isAccountedFor(tickMs) && !this.isSuperseded(tickMs) && !this.isWarnedOf(tickMs))
-        missing.push(tickMs);
+      if (!this.isAccountedFor(tickMs) && !this.isSuperseded(tickMs)) missing.push(tickMs);
     }
     if (missing[0] === undefined) return [];
     const { before, after } = this.runsAround(missing[0]);
@@ -118,12 +113,6 @@ export class TickOracle {
   private isSuperseded(tickMs: number): boolean {
     const { before, after } = this.runsAround(tickMs);
     return after?.term !== undefined && after.term !== before?.term && after.tickMs - tickMs <= HANDOFF_MS;
-  }
-
-  /** A warning covers only the gap that ends at its time. */
-  private isWarnedOf(tickMs: number): boolean {
-    const nextRunMs = this.runsAround(tickMs).after?.tickMs ?? Infinity;
-    return [...this.unauditedUntil.values()].some((untilMs) => tickMs < untilMs && untilMs <= nextRunMs);
   }
 
   private runsAround(tickMs: number) {
