@@ -32,8 +32,10 @@ export class MetadataSweeper {
     if (this.isSweeping) return;
     this.isSweeping = true;
     while (this.budget >= BATCH && !this.isClosed) {
-      this.budget -= BATCH;
-      if ((await this.deleteExpired().catch(() => 0)) < BATCH) this.budget = 0;
+      const { budget } = this;
+      const isDone = (await this.deleteExpired().catch(() => 0)) < BATCH;
+      // The operations that have run meanwhile keep their share.
+      this.budget -= isDone ? budget : BATCH;
     }
     if (!this.isClosed) await this.unused.sweep().catch(() => undefined);
     this.isSweeping = false;
