@@ -243,6 +243,8 @@ describe('payloads', () => {
     ['an invalid Date', new Date(NaN)],
     ['a URLSearchParams', new URLSearchParams('a=1')],
     ['a Money', new Money()],
+    ['a Price', new (class Price extends Money {})()],
+    ['a Date', { toJSON: () => new Date(0) }],
   ])('refuse %s, as a whole or in a property', async (kind, value) => {
     const { app, queues } = await apps.start();
     const data = { items: [{ value: 1 }, { value }] };
@@ -263,6 +265,7 @@ describe('payloads', () => {
   it('may lose content in a queue without strictPayloads', async () => {
     const { queues } = await apps.start([], { queues: { queues: { lax: { strictPayloads: false } } } });
     await queues.push('lax', { tags: new Set([1]) });
+    await expect(queues.push('lax', Promise.resolve(1))).rejects.toThrow('"data" is a Promise');
     expect(apps.warnings).toEqual([]);
   });
 
@@ -274,7 +277,12 @@ describe('payloads', () => {
         return `#${this.id}`;
       }
     }
-    class Empty {}
+    class Empty {
+      declare readonly page?: number;
+      get offset(): number {
+        return 20 * (this.page ?? 0);
+      }
+    }
     const { app, queues } = await apps.start();
     const set = Object.assign(new Set([1]), { toJSON: () => [1] });
     const converted = [set, new URL('https://example.com'), { a: { toJSON: () => undefined } }];

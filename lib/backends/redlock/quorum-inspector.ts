@@ -12,13 +12,7 @@ export class QuorumInspector {
 
   async inspect(key: string): Promise<LockSnapshot | null> {
     const { majority } = this.context.quorum;
-    const request = new QuorumRequest<NodeView>(this.context);
-    await request.broadcast(
-      (voter) => voter.inspect(key),
-      ({ isOver }) => isOver || undefined,
-    );
-    const views = request.responses.filter((view) => view !== undefined);
-    if (views.length < majority) throw noQuorum(`inspect ${key}`, request, describeView);
+    const { request, views } = await this.read(key);
     const holder = this.holderIn(views);
     if (holder === undefined) throw noQuorum(`determine the holder of ${key}`, request, describeView);
     const waiting = nthLargest(
@@ -27,6 +21,14 @@ export class QuorumInspector {
     );
     if (!holder && waiting === 0) return null;
     return { key, mode: 'exclusive', of: 1, holders: holder ? [holder] : [], waiting };
+  }
+
+  /** The owners that have a vote on any reachable node. */
+  async ownersOf(key: string): Promise<string[]> {
+    const names = new Set((await this.read(key)).views.flatMap(({ holder }) => holder ?? []));
+    return [...names]
+      .filter((name) => !name.startsWith('?'))
+      .map((name) => (isOwner(name) ? name : name.slice(1)));
   }
 
   /** Scans enough nodes to intersect every majority. */
@@ -52,6 +54,18 @@ export class QuorumInspector {
       }
     }
     if (left > 0) throw failure;
+  }
+
+  /** @throws BackendError unless a majority responds */
+  private async read(key: string): Promise<{ request: QuorumRequest<NodeView>; views: NodeView[] }> {
+    const request = new QuorumRequest<NodeView>(this.context);
+    await request.broadcast(
+      (voter) => voter.inspect(key),
+      ({ isOver }) => isOver || undefined,
+    );
+    const views = request.responses.filter((view) => view !== undefined);
+    if (views.length < this.context.quorum.majority) throw noQuorum(`inspect ${key}`, request, describeView);
+    return { request, views };
   }
 
   /** Times out each page, so that an unresponsive node is skipped. */

@@ -44,11 +44,12 @@ export function losslessJson(data: unknown, maxBytes: number, refusal: string): 
  * An object with `toJSON` is judged by the result of that method.
  *
  * @param refusal the start of the error message
+ * @param acceptsParts whether to accept the loss of anything but the whole payload
  * @throws LockConfigurationError if JSON would not preserve the payload
  */
-export function assertLossless(data: unknown, refusal: string): void {
+export function assertLossless(data: unknown, refusal: string, acceptsParts = false): void {
   const loss = findLoss(data, '', 0);
-  if (loss === undefined || loss === TOO_DEEP) return;
+  if (loss === undefined || loss === TOO_DEEP || (acceptsParts && loss.path !== '')) return;
   throw new LockConfigurationError(
     `${refusal}: ${quote(`data${loss.path}`)} is ${loss.kind}, which JSON does not preserve. Convert it to strings, numbers, booleans, null, arrays and plain objects.`,
   );
@@ -90,17 +91,29 @@ function lossyKind(value: unknown): string | undefined {
   if (prototype === null || Reflect.getPrototypeOf(prototype) === null) return undefined;
   if (types.isBoxedPrimitive(value)) return undefined;
   if (Error.isError(value)) return 'an Error';
-  const isOpaque = OPAQUE.some((is) => is(value)) || hidesContent(value, prototype);
+  const isOpaque = OPAQUE.some((is) => is(value)) || hidesContent(value);
   return isOpaque ? className(value) : undefined;
 }
 
-const OPAQUE = [types.isMap, types.isSet, types.isPromise, types.isRegExp, types.isArrayBufferView];
+/** A Date gets here only as the result of `toJSON`, which JSON does not convert again. */
+const OPAQUE = [
+  types.isDate,
+  types.isMap,
+  types.isSet,
+  types.isPromise,
+  types.isRegExp,
+  types.isArrayBufferView,
+];
+
+/** The use of a private field, also as TypeScript, SWC and esbuild compile it for older targets. */
+const PRIVATE_FIELD = /\bthis\.#|private_?(?:field|get)/i;
 
 /** Distinguishes built-ins and classes with private fields from a DTO that is merely empty. */
-function hidesContent(value: object, prototype: object): boolean {
+function hidesContent(value: object): boolean {
   if (Object.keys(value).length > 0) return false;
-  const members = Object.values(Object.getOwnPropertyDescriptors(prototype));
-  return Symbol.toStringTag in value || members.some((member) => 'get' in member);
+  for (let type: unknown = value.constructor; typeof type === 'function'; type = Reflect.getPrototypeOf(type))
+    if (PRIVATE_FIELD.test(Function.prototype.toString.call(type))) return true;
+  return Symbol.toStringTag in value;
 }
 
 function className(value: object): string {

@@ -50,6 +50,12 @@ async function settle(call: Promise<unknown>): Promise<unknown> {
 const send = (operation: (notAfterMs?: number) => Promise<void> = write): Promise<void> =>
   deadlines.run((ask) => ask('write', operation, ROUTE));
 
+async function submit<T>(_what: string, _route: unknown, request: Send<T>): Promise<T> {
+  const outcome = await request();
+  if (outcome.ok) return outcome.value;
+  throw outcome.error;
+}
+
 beforeEach(() => {
   clock = new ManualClock();
   latencyMs = 1;
@@ -57,11 +63,6 @@ beforeEach(() => {
   seen = [];
   const ask = (): Promise<string[]> => roundTrip(() => (seen.push('time'), [String(serverMs())]));
   const link = { kind: 'postgres', ask } as unknown as SqlLink<'postgres'>;
-  const submit = async <T>(_what: string, _route: unknown, request: Send<T>): Promise<T> => {
-    const outcome = await request();
-    if (outcome.ok) return outcome.value;
-    throw outcome.error;
-  };
   deadlines = new RequestDeadlines({ link: () => link }, { submit }, resolveSettings({ clock }));
 });
 
@@ -84,6 +85,14 @@ it("sends a request again after the server's clock has stepped forward", async (
   serverAheadMs += 3_600_000;
   expect(await settle(send())).toBe('done');
   expect(seen.slice(2)).toEqual(['refused', 'time', 'write']);
+});
+
+it('succeeds although the event loop is blocked after each request', async () => {
+  const block = (): void => clock.skip(1.1 * CALL_TIMEOUT_MS);
+  const ask = (): Promise<string[]> => Promise.resolve([String(serverMs())]).finally(block);
+  const link = { kind: 'postgres', ask } as unknown as SqlLink<'postgres'>;
+  deadlines = new RequestDeadlines({ link: () => link }, { submit }, resolveSettings({ clock }));
+  expect(await settle(send())).toBe('done');
 });
 
 it('fails if the server keeps refusing the request', async () => {

@@ -24,6 +24,8 @@ export type AskInTime = <T>(what: string, operation: ExpiringOperation<T>, route
 interface Reading {
   readonly serverMs: number;
   readonly atMs: number;
+  /** How long the reading took, and so by how much it may be behind. */
+  readonly tripMs: number;
 }
 
 /**
@@ -83,7 +85,8 @@ export class RequestDeadlines {
         if (!read.ok) return read;
         reading = read.value;
       }
-      const expiredAtMs = clock.now() + callTimeoutMs;
+      // An event loop that is blocked again and again would make every reading too old.
+      const expiredAtMs = clock.now() + callTimeoutMs + (attempt > 1 ? reading.tripMs : 0);
       const notAfterMs = Math.floor(reading.serverMs + expiredAtMs - reading.atMs) - 1;
       const outcome = await outcomeOf(clock, callTimeoutMs, () => operation(notAfterMs));
       if (outcome.ok) return outcome;
@@ -97,10 +100,11 @@ export class RequestDeadlines {
   private read(id: string, readTimeMs: () => Promise<number>): Promise<Outcome<Reading>> {
     const { clock, callTimeoutMs } = this.settings;
     return this.pending.getOrInsertComputed(id, async () => {
+      const sentAtMs = clock.now();
       const read = await outcomeOf(clock, callTimeoutMs, readTimeMs);
       this.pending.delete(id);
       if (!read.ok) return read;
-      const reading = { serverMs: read.value, atMs: clock.now() };
+      const reading = { serverMs: read.value, atMs: clock.now(), tripMs: clock.now() - sentAtMs };
       this.readings.set(id, reading);
       return { ok: true, value: reading };
     });

@@ -55,8 +55,8 @@ export class MessageProducer {
     const warnings = inputWarningsOf(this.lockContext);
     checkPush(warnings, rules.name, options);
     checkExpiry(warnings, rules.name, message);
-    if (rules.strictPayloads)
-      assertLossless(data, `The message for the queue ${rules.name} cannot be pushed`);
+    if (rules.strictPayloads || message.data === '{}' || message.data === 'null')
+      assertLossless(data, `The message for the queue ${rules.name} cannot be pushed`, !rules.strictPayloads);
     return message;
   }
 

@@ -1,5 +1,5 @@
 import type { Clock } from '../../common/time/clock.js';
-import { pause } from '../../common/time/timeouts.js';
+import { sleep } from '../../common/time/timeouts.js';
 import { BackendError } from '../../spi/backend-error.js';
 
 /** Returned by an attempt whose conditional write found another version. */
@@ -23,7 +23,7 @@ export async function retryOnConflict<T>(
   for (let attempts = 0; attempts < MAX_ATTEMPTS; attempts++) {
     const result = await attempt();
     if (result !== CONFLICT) return result;
-    await pause(clock, Math.random() * MAX_JITTER_MS);
+    await sleep(clock, Math.random() * MAX_JITTER_MS);
   }
   throw new BackendError(
     `could not ${what}: ${MAX_ATTEMPTS} attempts conflicted with concurrent updates; nothing was changed`,

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { LockService } from '../../../lib/locks/lock.service.js';
 import { BackendError } from '../../../lib/spi/backend-error.js';
 import {
   isGrant,
@@ -61,6 +62,17 @@ async function grantedByThree(): Promise<Grant> {
 }
 
 const holders = (): (string | undefined)[] => quorum.nodes.map((node) => node.holderOf(KEY));
+
+it('forceRelease frees a key whose holder a dead node hides', async () => {
+  await grantedByThree();
+  const { backend, connections } = await quorum.connect();
+  const locks = new LockService(backend, { prefix: 'app', clock });
+  connections[0]!.isDown = true;
+  await expect(backend.inspect(KEY)).rejects.toThrow(/determine the holder/);
+  expect(await locks.forceRelease('seat')).toBe(true);
+  expect(holders().slice(1)).toEqual(Array(4).fill(undefined));
+  await locks.onApplicationShutdown();
+});
 
 describe('a holder', () => {
   it.each([
