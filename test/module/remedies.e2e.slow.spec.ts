@@ -524,7 +524,10 @@ const JOBS: Case[] = [
   [
     'two jobs with one key',
     ['different keys'],
-    (remedy) => call(subject([interval(), Locked(remedy ? 'a' : 'k')]), [], [subject([cron(), Locked('k')])]),
+    (remedy) => {
+      class Invoices extends subject([cron(), Locked('k')]) {}
+      return call(subject([interval(), Locked(remedy ? 'a' : 'k')]), [], [Invoices]);
+    },
   ],
   [
     'a job with two instances',

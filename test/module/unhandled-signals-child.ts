@@ -2,11 +2,12 @@
 import 'reflect-metadata';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Controller, Post } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { ScheduleModule, Timeout } from '@nestjs/schedule';
+import { Cron, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { redis } from '../../lib/backends/redis/index.js';
-import { LeaderOnly, LockModule, LockService } from '../../lib/index.js';
+import { LeaderOnly, LeaderService, Locked, LockModule, LockService } from '../../lib/index.js';
 
 const [, , url = '', variant = ''] = process.argv;
 const input = createInterface(process.stdin);
@@ -21,6 +22,13 @@ class Work {
     // The workers of other libraries go on during the drain.
     console.log(await locks.using('order', () => 'job finished'));
   }
+
+  @LeaderOnly('other')
+  async unscheduled(): Promise<void> {}
+
+  @Cron('0 0 1 1 *')
+  @Locked('yearly')
+  async scheduled(): Promise<void> {}
 
   @Post()
   async request(): Promise<void> {
@@ -45,6 +53,15 @@ function raiseIfAlone(signal: NodeJS.Signals): void {
   if (process.listenerCount(signal) === 1) process.off(signal, raiseIfAlone).kill(process.pid, signal);
 }
 
+/** The worker of another library would complete its job if one of these calls returned. */
+async function callAsWorker(): Promise<void> {
+  const leaders = app.get(LeaderService);
+  while (leaders.isLeader('other')) await sleep(10);
+  for (const call of [work.scheduled(), work.unscheduled()]) void call.then(() => console.log('returned'));
+  await sleep(100);
+  console.log('closed');
+}
+
 if (variant === 'earlier') process.once('SIGTERM', exitAfterTurn);
 if (variant === 'counting') process.on('SIGTERM', raiseIfAlone);
 const imports = [
@@ -61,10 +78,13 @@ if (variant === 'later') process.prependOnceListener('SIGTERM', exitAfterTurn);
 if (variant === 'hooks') app.enableShutdownHooks();
 if (variant === 'emitted') process.emit('SIGTERM', 'SIGTERM');
 const server = app.getHttpServer() as { listening: boolean };
+const work = app.get(Work);
+if (variant === 'worker') await work.unscheduled();
 const watch = setInterval(() => {
   if (server.listening) return;
   clearInterval(watch);
   if (variant === 'during') process.on('SIGTERM', exitAfterTurn);
-  console.log('closed');
+  if (variant === 'worker') void callAsWorker();
+  else console.log('closed');
 }, 10);
 console.log(await app.getUrl());

@@ -68,7 +68,7 @@ test.each(['SIGTERM', 'SIGINT'] as const)(
   '%s lets the job finish and hands off, calls no hook, and then ends the process',
   async (signal) => {
     const app = await start();
-    expect(await heldKeys()).toHaveLength(1);
+    expect(await heldKeys()).toContain('leader:default');
     app.signal(signal);
     await app.draining();
     await expect(fetch(app.url, { method: 'POST' })).rejects.toThrow();
@@ -147,4 +147,12 @@ test('many applications share one listener, which the last one removes', async (
   expect(counts()).toEqual(before.map((count) => count + 1));
   for (const app of apps) await app.close();
   expect(counts()).toEqual(before);
+});
+
+test('a call that the drain would refuse does not return to the worker of another library', async () => {
+  const app = await start('worker');
+  app.signal('SIGTERM');
+  await app.draining();
+  app.finishWork();
+  expect([await app.ended, app.lines.includes('returned')]).toEqual(['SIGTERM', false]);
 });

@@ -8,6 +8,8 @@ export interface RunRequest {
   readonly tickMs: number;
   readonly cause: JobCause;
   readonly attempt: number;
+  /** Set for a tick of `@OncePerTick` that was fired again, so that the next one waits for it on any instance. */
+  readonly isResumed?: true;
   /** The user who requested it. */
   readonly by?: string;
   /** The tick of a requested rerun. Its `tickMs` may be shifted, so that it is not merged with an earlier manual run. */

@@ -18,10 +18,9 @@ export class LocalDowntime {
     this.endsMs.set(job, wallNowMs());
   }
 
-  /** Notes a tick for which this instance had the job's lock, but no confirmed record. */
+  /** Notes a tick for which the only instance had the job's lock, but no confirmed record. */
   addUnconfirmed(job: JobDefinition, tickMs: number): void {
     this.unconfirmedMs.set(job, tickMs);
-    this.extend(job);
   }
 
   wasUnconfirmed(job: JobDefinition, tickMs: number): boolean {

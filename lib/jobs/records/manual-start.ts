@@ -4,7 +4,8 @@ import type { JobDefinition } from '../definitions/job-definition.js';
 import type { JobRecords } from './job-records.js';
 import type { RecorderParts } from './recorder-parts.js';
 import type { StartedRun } from './run-journal.js';
-import { DOUBLE_CLICK_MS } from './state/job-state.js';
+import { unmergedMs } from './state/job-state.js';
+import { BY_ROUTE, routeRunId, runId } from './state/run-id.js';
 import { storedShards } from './state/shard-progress.js';
 
 /**
@@ -23,12 +24,20 @@ export async function recordManualStart(
   const order = { ...unrecorded.order, by: context.identity };
   const reservation = { outcome: 'skipped', error: 'Its start has not been recorded.', beganMs } as const;
   const begin = { order, replica, isClaimed: true, ...(shards && { shards: storedShards(shards) }) } as const;
-  const state =
-    (await writer.write(job, { type: 'late', order, replica, ...reservation, endedMs: beganMs })) &&
-    (await writer.write(job, { type: 'begin', ...begin }));
-  const run = state?.run(order.id);
+  const isReserved = await writer.write(job, {
+    type: 'late',
+    order,
+    replica,
+    ...reservation,
+    endedMs: beganMs,
+  });
+  // A skipped record without its `begin` would ignore the outcome. The run therefore gets another id if the first write
+  // may still arrive, and the second one is resent until it has.
+  if (isReserved) await writer.writeOrBuffer(job, { type: 'begin', ...begin });
+  const id = isReserved ? order.id : routeRunId(job.name, order.tickMs);
+  const run = logs.job(job.name).run(id);
   const isNoted = run !== undefined && run.outcome === undefined;
-  const started = { ...unrecorded, order, isNoted, beganMs: logs.nowMs };
+  const started = { ...unrecorded, order: { ...order, id }, isNoted, beganMs: logs.nowMs };
   shardRuns.start(job, started);
   return started;
 }
@@ -39,15 +48,15 @@ export async function recordManualStart(
  *
  * @returns false if no live instance has the job
  */
-export async function requestManualRun(records: JobRecords, job: string): Promise<boolean> {
+export async function requestManualRun(records: JobRecords, job: string, by: string): Promise<boolean> {
   const handle = await records.open(job).catch(ignoreNotFound);
   if (!handle?.hasInstance) return false;
-  const { runs } = handle.state.data;
-  const isMerged = (ms: number): boolean =>
-    runs.some((run) => run.cause === 'manual' && Math.abs(run.tickMs - ms) < DOUBLE_CLICK_MS);
-  let { tickMs } = records.manualOrderNow(job, '');
-  while (isMerged(tickMs)) tickMs += DOUBLE_CLICK_MS;
-  await records.trigger(job, {}, undefined, tickMs);
+  const order = records.manualOrderNow(handle.name, by);
+  const tickMs = unmergedMs(order.tickMs, handle.state.data.runs);
+  await handle.add({
+    type: 'order',
+    order: { ...order, id: runId(handle.name, tickMs, 1, BY_ROUTE), tickMs },
+  });
   return true;
 }
 

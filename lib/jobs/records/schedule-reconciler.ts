@@ -9,6 +9,9 @@ import type { JobLogClient } from './job-log-client.js';
 import type { Membership } from './membership.js';
 import { plannedTick } from '../schedule/planned-tick.js';
 
+/** A leader that is partitioned has not seen its successor, and may start unrecorded ticks until its lease ends. */
+const OLD_LEADER_MS = 60_000;
+
 /**
  * Keeps the schedule in force on record. In order of precedence, that is:
  *
@@ -143,7 +146,9 @@ export class ScheduleReconciler {
     const { logs } = this;
     const { plan } = logs.job(job.name).data;
     const keptMs = plan?.rules?.misfire === undefined ? plan?.confirmedSinceMs : undefined;
-    const confirmed = !job.isOncePerTick && { confirmedSinceMs: keptMs ?? Math.floor(logs.nowMs) };
+    const confirmed = !job.isOncePerTick && {
+      confirmedSinceMs: keptMs ?? Math.floor(logs.nowMs) + (plan ? OLD_LEADER_MS : 0),
+    };
     return { rules: localRulesOf(job), ...confirmed };
   }
 

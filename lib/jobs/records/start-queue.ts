@@ -96,7 +96,8 @@ export class StartQueue {
   ): Promise<{ readonly started: StartedRun; readonly run: LocalRun }> {
     const { clock, shutdown } = this.context;
     const { job, tickMs, onRecorded } = start;
-    const isQueued = formsQueue(start);
+    const isBehindResumed = this.logs.job(job.name).data.runs.some((run) => run.isResumed && !run.outcome);
+    const isQueued = formsQueue(start) || isBehindResumed;
     const sinceMs = clock.now();
     const wasDrained = shutdown.drained.aborted;
     onRecorded?.();
@@ -150,7 +151,7 @@ export class StartQueue {
 /**
  * Whether the next tick waits for this one if it starts late, and this one for a late run on another instance. That is
  * not so for a once-per-tick job with `overlap: 'skip'`, which skips overlapping ticks instead. The exception is a tick
- * that a new leader catches up: the next one waits for it, so that a deployment costs no tick.
+ * that is fired again, as by a new leader: the next one waits for it, so that a deployment costs no tick.
  */
 function formsQueue({ job, isResumed = false }: RunStart): boolean {
   const { overlap = job.skipsWhileBusy ? 'skip' : 'allow' } = job.policy;

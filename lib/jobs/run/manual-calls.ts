@@ -3,11 +3,13 @@
  * skipped call would run nowhere: it becomes a requested run, or fails. Timers, hooks, listeners and jobs call on every
  * instance, where a run for each call would multiply the work.
  */
+import { nextTurn } from '../../common/async/native-scheduling.js';
 import { errorMessage, LockTimeoutError, LockUnavailableError } from '../../common/errors/errors.js';
 import { currentEmitters } from '../../core/context/emitter.js';
-import { currentRoute } from '../../nest/handlers/route-calls.js';
+import { currentRoute, type Route } from '../../nest/handlers/route-calls.js';
 import { targetOf } from '../../nest/internals/instrumented-providers.js';
 import type { ScheduledCall } from '../../nest/internals/schedule.js';
+import { stallUntilExit } from '../../nest/methods/ending-process.js';
 import { isRequest, refusedRequest } from '../../nest/methods/handler-requests.js';
 import { manualCallStorage, type ManualCall, type ManualRefusal } from '../../nest/methods/manual-call.js';
 import { asLogged } from '../../nest/methods/observable-results.js';
@@ -28,6 +30,7 @@ export interface RunRequester {
 
 export class ManualCalls {
   private readonly warnings: BurstLogger;
+  private readonly refusals = new WeakSet<Error>();
 
   constructor(
     private readonly context: RuntimeContext,
@@ -45,6 +48,8 @@ export class ManualCalls {
    */
   run(call: ScheduledCall, next: () => Promise<unknown>, prefersOthers = false): Promise<unknown> {
     const { site, property, hasArguments = false } = call;
+    const stall = stallUntilExit(this.context);
+    if (stall && !isInTick()) return stall;
     const route = currentRoute();
     if (!route || property === undefined) return next();
     const self = targetOf(call.self);
@@ -57,10 +62,24 @@ export class ManualCalls {
     route.onJobCall();
     const manual = { self, property, hasArguments, sites: new Set([site]), isOpen: true };
     const answer = (): Promise<unknown> => this.answer(call, manual, next);
-    if (!prefersOthers || this.obstacleOf(call) !== undefined) return answer();
-    return this.request(call, 'this process does not schedule it').then((isRequested) =>
-      isRequested ? undefined : answer(),
-    );
+    const outcome =
+      !prefersOthers || this.obstacleOf(call) !== undefined
+        ? answer()
+        : this.request(call, 'this process does not schedule it').then((isRequested) =>
+            isRequested ? undefined : answer(),
+          );
+    return outcome.catch((error: unknown) => this.rethrowIfAwaited(error, route));
+  }
+
+  /**
+   * A route that has answered did not await the call. A helper or decorator in between would make the refusal an
+   * unhandled rejection, so its log line has to do.
+   */
+  private async rethrowIfAwaited(error: unknown, route: Route): Promise<undefined> {
+    if (!this.refusals.has(error as Error)) throw error;
+    await nextTurn();
+    if (route.isOpen) throw error;
+    return undefined;
   }
 
   flush(): void {
@@ -86,14 +105,11 @@ export class ManualCalls {
     { key, why, isBusy, toError }: ManualRefusal,
   ): Promise<void> {
     const { site } = call;
-    if (isBusy)
-      throw this.logged(
-        site,
-        new LockTimeoutError(`${site} did not run for this request: ${why}.`, { key, waitedMs: 0 }),
-      );
     const obstacle = this.obstacleOf(call);
     if (obstacle === undefined && (await this.request(call, why))) return;
     const cause = `${why}, and no run can be requested, because ${obstacle ?? 'no live instance schedules it'}`;
+    const busy = `${site} did not run for this request: ${cause}.`;
+    if (isBusy) throw this.logged(site, new LockTimeoutError(busy, { key, waitedMs: 0 }));
     throw this.logged(site, (await toError?.()) ?? refusedRequest(site, cause));
   }
 
@@ -117,6 +133,7 @@ export class ManualCalls {
     const { message } = error;
     const line = message.startsWith(site) ? message : `${site} did not run for this request. ${message}`;
     this.warnings.add({ source: site, kind: site }, () => this.context.log.warn(line));
+    this.refusals.add(error);
     return asLogged(error);
   }
 }

@@ -1,11 +1,10 @@
 /** Starts the run of a route's call on this instance. */
-import { randomBytes } from 'node:crypto';
 import type { ShardSet } from '../../nest/methods/job-tracker.js';
 import type { ManualCall } from '../../nest/methods/manual-call.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import type { Recording } from '../records/recording.js';
 import type { RunSink, StartedRun } from '../records/run-journal.js';
-import { runId } from '../records/state/run-id.js';
+import { routeRunId } from '../records/state/run-id.js';
 import { wallNowMs } from '../wall-clock.js';
 
 export interface ManualRun {
@@ -29,7 +28,7 @@ export async function beginManualRun(
   const journal = keeper ?? recording.reporter;
   if (!journal) return undefined;
   const tickMs = Math.round(recorder?.logs.nowMs ?? wallNowMs());
-  const id = runId(job.name, tickMs, 1, `${randomBytes(3).toString('hex')}~manual`);
+  const id = routeRunId(job.name, tickMs);
   const order = { id, tickMs, cause: 'manual', attempt: 1 } as const;
   const unrecorded = { order, isNoted: false, beganMs: tickMs, shards, dueShards: shards?.mask };
   const sink: RunSink<JobDefinition> = {

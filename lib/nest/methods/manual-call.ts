@@ -8,7 +8,7 @@ import { handledIfLogged } from './observable-results.js';
 export interface ManualRefusal {
   readonly key: string;
   readonly why: string;
-  /** Set if the lock is busy or the job is running, so that a requested run would be skipped too. */
+  /** Set if the lock is busy or the job is running. */
   readonly isBusy?: boolean;
   /** Set if an option of the decorator asks for the skip. */
   readonly isChosen?: boolean;

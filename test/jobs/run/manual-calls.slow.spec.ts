@@ -136,19 +136,95 @@ describe('with job records', () => {
     ]);
   });
 
-  it.each<[string, Guards]>([
+  describe.each<[string, Guards]>([
     ['@Locked', () => [Locked('key')]],
     ['@LeaderOnly and @Locked', () => [LeaderOnly(), Locked('key')]],
     ["overlap: 'skip'", () => [OncePerTick({ overlap: 'skip' })]],
-  ])('refuses a call that %s would skip during a run, without an alert', async (_name, guards) => {
-    const gate = new Gate();
-    const [first] = await start(guards, () => gate.opened);
-    const running = asRoute(() => first.call());
-    await fixture.pass(100);
-    await expect(first.post()).rejects.toThrow(LockTimeoutError);
-    gate.open();
+  ])('while %s keeps a job busy', (_name, guards) => {
+    async function startBusy() {
+      const gate = new Gate();
+      const both = await start(guards, () => gate.opened);
+      const running = asRoute(() => both[0].call());
+      await fixture.pass(100);
+      const finish = async (): Promise<void> => {
+        await fixture.pass(20_000);
+        gate.open();
+        await fixture.pass(20_000);
+        expect([await running, fixture.alerts]).toEqual(['instance-1', []]);
+      };
+      return { both, finish };
+    }
+
+    it('calls on any instance share one run after the current one', async () => {
+      const { both, finish } = await startBusy();
+      for (const one of [...both, ...both]) {
+        expect(await one.post()).toBeUndefined();
+        await fixture.pass(4_000);
+      }
+      await finish();
+      expect(
+        await outcomesIn(both[0]).then((all) => all.filter((one) => one === 'manual done')),
+      ).toHaveLength(2);
+      expect(fixture.ran).toHaveLength(2);
+    });
+
+    it('a call with arguments is refused', async () => {
+      const { both, finish } = await startBusy();
+      await expect(both[0].post('ada')).rejects.toThrow(LockTimeoutError);
+      await finish();
+      expect(fixture.ran).toHaveLength(1);
+    });
+  });
+
+  it('runs a requested run when other code has released its lock', async () => {
+    const [leader, follower] = await start(() => [LeaderOnly(), Locked('key')]);
+    const lease = await leader.locks.acquire('key');
+    await follower.post();
     await fixture.pass(20_000);
-    expect([await running, fixture.ran, fixture.alerts]).toEqual(['instance-1', ['instance-1 manual'], []]);
+    await lease.release();
+    await fixture.pass(10_000);
+    expect([fixture.ran, fixture.alerts]).toEqual([['instance-1 manual'], []]);
+  });
+
+  it('only logs the refusal of a helper that the route has not awaited', async () => {
+    const [, follower] = await start(() => [LeaderOnly()]);
+    let helper: Promise<unknown> | undefined;
+    await asRoute(() => void (helper = follower.call('ada').then(() => 'went on')));
+    expect([await fixture.cluster.finish(helper!), fixture.logged]).toEqual([
+      'went on',
+      [expect.stringContaining('did not run for this request')],
+    ]);
+  });
+
+  it('does not merge a trigger with the run of a route', async () => {
+    const [leader] = await start(() => [LeaderOnly()]);
+    await leader.post();
+    await Promise.all([leader.jobs.trigger('Job.run'), leader.jobs.trigger('Job.run')]);
+    await fixture.pass(10_000);
+    expect(fixture.ran).toHaveLength(2);
+  });
+
+  it('reports no shard that has run since, after more calls than its owner could join', async () => {
+    const [first] = await start(() => [sharded(4)]);
+    for (let call = 0; call < 30; call++) await first.post([]).then(() => fixture.pass(100));
+    await fixture.pass(120_000);
+    expect([fixture.ran.at(-1), fixture.alerts]).toEqual(['instance-2 manual', []]);
+  });
+
+  it('records the failure of a run whose start has timed out', async () => {
+    const [leader] = await start(
+      () => [LeaderOnly()],
+      () => Promise.reject(new Error('boom')),
+    );
+    leader.network.conditions = (message, service) =>
+      service === 'records' && message === 'response' ? 1_500 : 0;
+    await expect(leader.post()).rejects.toThrow('boom');
+    leader.network.conditions = undefined;
+    await fixture.pass(20_000);
+    expect([await outcomesIn(leader), fixture.reported]).toEqual([
+      expect.arrayContaining(['manual failed']),
+      ['Job.run failed error'],
+    ]);
   });
 
   it.each<[string, Guards]>([

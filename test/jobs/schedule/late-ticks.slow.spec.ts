@@ -1,11 +1,14 @@
 /** Without `misfire`, the latest tick that no instance has started runs late. The job model has the random cases. */
+import { setImmediate } from 'node:timers/promises';
+import type { Type } from '@nestjs/common';
 import { describe, expect, it } from '@jest/globals';
-import { Cron, type CronOptions } from '@nestjs/schedule';
+import { Cron, SchedulerRegistry, type CronOptions } from '@nestjs/schedule';
 import { LeaderOnly, LeaderService, Locked, OncePerTick, Sharded } from 'nestjs-interlock';
 import { sleep } from '../../../lib/common/time/timeouts.js';
 import { JobLogClient } from '../../../lib/jobs/records/job-log-client.js';
 import { runtimeOf } from '../../../lib/locks/runtime-of.js';
 import type { Instance } from '../../models/jobs/cluster.js';
+import { VolatileServer } from '../../models/jobs/late-ticks/volatile-server.js';
 import { ClusterFixture, timeOf } from '../support/cluster-fixture.js';
 import { providerWith } from '../support/provider-with.js';
 
@@ -98,37 +101,106 @@ describe.each<[string, () => MethodDecorator]>([
   });
 });
 
-it.each([
-  ['delays the next tick', {}, 40_000, ['03:00:00', '03:01:00']],
-  ['makes waitForCompletion skip the next tick', { waitForCompletion: true }, 40_000, ['03:00:00']],
-])("a leader's late run %s", async (_what, options, runMs, ran) => {
-  const runs = { active: 0, most: 0 };
-  await restart(
-    '03:00:50',
-    () => [cron('* * * * *', options), LeaderOnly()],
-    async (one) => {
+describe.each<[string, Partial<CronOptions>, () => MethodDecorator]>([
+  ['@LeaderOnly', {}, () => LeaderOnly()],
+  ['@LeaderOnly with waitForCompletion', { waitForCompletion: true }, () => LeaderOnly()],
+  ['@Locked', {}, () => Locked('job')],
+  ["overlap: 'skip'", {}, () => OncePerTick({ overlap: 'skip' })],
+])('under %s', (_name, options, guard) => {
+  it.each([1, 2])('a late run only delays the next tick, with %i instances', async (count) => {
+    const runs = { active: 0, most: 0 };
+    const job = (): MethodDecorator[] => [cron('* * * * *', options), guard()];
+    const work = async (one: Instance): Promise<void> => {
       runs.most = Math.max(runs.most, ++runs.active);
-      await sleep(one, runMs);
+      await sleep(one, 30_000);
       runs.active--;
-    },
-  );
-  await fixture.until('03:01:59');
-  expect([fixture.runsOf(JOB), runs.most, fixture.reported]).toEqual([ran, 1, []]);
+    };
+    const first = await restart('03:00:45', job, work);
+    await fixture.until('03:00:55');
+    if (count === 2) {
+      // so that the other instance gets the next tick of @OncePerTick
+      first.network.conditions = () => 20;
+      await start(job, work);
+    }
+    await fixture.until('03:02:59');
+    expect([fixture.runsOf(JOB), runs.most, fixture.reported]).toEqual([
+      ['03:00:00', '03:01:00', '03:02:00'],
+      1,
+      [],
+    ]);
+  });
 });
 
-it('the tick of a plan that 0.13 has written is reported, because its only leader runs without a record', async () => {
-  const job = (): MethodDecorator[] => [cron(), LeaderOnly()];
-  const old = await start(job);
-  await fixture.until('02:59:51');
-  const logs = new JobLogClient(runtimeOf(old.locks).context.server);
-  const { confirmedSinceMs: _, ...plan } = (await logs.read(JOB)).data.plan!;
-  await logs.add(JOB, { type: 'plan', plan: { ...plan, rules: { overlap: 'allow', misfire: 'skip' } } });
-  old.crash();
-  await fixture.until('03:00:05');
-  await start(job);
-  await fixture.until('03:01:00');
-  expect([fixture.ran, fixture.reported]).toEqual([[], [`${JOB} missed not-started`]]);
+describe('a startup hook', () => {
+  /** Restarts across the tick, with a hook that takes a while. Each run takes ten seconds. */
+  async function restartWith(
+    guard: () => MethodDecorator,
+    hook: (one: Instance, call: () => unknown) => unknown,
+  ) {
+    await fixture.cluster.stop(await start(() => [cron(), guard()]));
+    await fixture.until('03:00:20');
+    const runs = { active: 0, most: 0 };
+    await fixture.start((one) => {
+      const Job = providerWith([cron(undefined, { name: 'job' }), guard()], async () => {
+        fixture.note(one.jobs.current);
+        runs.most = Math.max(runs.most, ++runs.active);
+        await sleep(one, 10_000);
+        runs.active--;
+      }) as Type<{ run(): unknown }>;
+      const onApplicationBootstrap = async (): Promise<void> => {
+        for (let turn = 0; turn < 50; turn++) await setImmediate();
+        void hook(one, () => one.app.get(Job).run());
+      };
+      return [Job, { provide: 'hook', useValue: { onApplicationBootstrap } }];
+    });
+    await fixture.until('03:02:00');
+    return runs.most;
+  }
+
+  it('that calls the job makes the late run unnecessary', async () => {
+    await restartWith(LeaderOnly, (_one, call) => call());
+    expect([fixture.runsOf(JOB), fixture.reported]).toEqual([['03:00:00'], []]);
+  });
+
+  it('that triggers the job gets its run before the late one', async () => {
+    const most = await restartWith(OncePerTick, (one) => one.jobs.trigger(JOB));
+    expect([most, fixture.runsOf(JOB)]).toEqual([1, ['03:00:20', '03:00:00']]);
+  });
+
+  it('that stops the timer prevents the late run', async () => {
+    await restartWith(OncePerTick, (one) => one.app.get(SchedulerRegistry).getCronJob('job').stop());
+    expect(fixture.ran).toEqual([]);
+  });
 });
+
+it('the only leader runs a tick that it could not record before the server returned empty', async () => {
+  const server = new VolatileServer(fixture.cluster, true);
+  const leader = await start(() => [cron(), LeaderOnly()]);
+  await fixture.until('02:59:59');
+  leader.cut('before');
+  await fixture.until('03:00:20');
+  server.rollBack();
+  leader.heal();
+  await fixture.until('03:02:00');
+  expect([fixture.runsOf(JOB), fixture.reported]).toEqual([['03:00:00'], []]);
+});
+
+it.each(['02:59:58', '03:00:05'])(
+  'a successor of 0.13 that starts at %s reports the tick, which may have run without a record',
+  async (time) => {
+    const job = (): MethodDecorator[] => [cron(), LeaderOnly()];
+    const old = await start(job);
+    await fixture.until('02:59:51');
+    const logs = new JobLogClient(runtimeOf(old.locks).context.server);
+    const { confirmedSinceMs: _, ...plan } = (await logs.read(JOB)).data.plan!;
+    await logs.add(JOB, { type: 'plan', plan: { ...plan, rules: { overlap: 'allow', misfire: 'skip' } } });
+    old.crash();
+    await fixture.until(time);
+    await start(job);
+    await fixture.until('03:01:00');
+    expect([fixture.ran, fixture.reported]).toEqual([[], [`${JOB} missed not-started`]]);
+  },
+);
 
 it.each([
   ['has no jobs', []],

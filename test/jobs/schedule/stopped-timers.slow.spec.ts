@@ -3,7 +3,7 @@ import { Cron, Interval, SchedulerRegistry, type CronOptions } from '@nestjs/sch
 import { CronTime } from 'cron';
 import { LeaderOnly, LeaderService, Locked, OncePerTick, OnElected, Sharded } from 'nestjs-interlock';
 import type { Instance } from '../../models/jobs/cluster.js';
-import { ClusterFixture } from '../support/cluster-fixture.js';
+import { at, ClusterFixture } from '../support/cluster-fixture.js';
 import { providerWith } from '../support/provider-with.js';
 
 const fixture = new ClusterFixture();
@@ -93,7 +93,10 @@ it('ticks that are lost after the restart of a timer are still reported', async 
   await fixture.until('03:00:22');
   one.heal();
   await fixture.until('03:01:01');
-  expect(fixture.alerts).toMatchObject([{ outcome: 'missed', reason: 'not-started', missedTicks: 2 }]);
+  expect(fixture.alerts).toMatchObject([
+    { outcome: 'missed', tick: new Date(at('03:00:15')), missedTicks: 1 },
+  ]);
+  expect(fixture.runsOf('Job.run')).toContain('03:00:20');
 });
 
 describe('an instance whose timer is stopped', () => {

@@ -1,4 +1,5 @@
 /** Builds and reads the ids of runs and instances. They are stored, so their form must not change. */
+import { randomBytes } from 'node:crypto';
 import type { JobCause, RunRequest } from '../../definitions/run-request.js';
 import { dateOf } from './run-reasons.js';
 
@@ -14,6 +15,23 @@ export function firstAttemptId(id: string): string {
 /** Whether it is an attempt of a run started with `trigger`, which belongs to no scheduled tick. */
 export function isTriggered({ id }: RunRequest): boolean {
   return firstAttemptId(id).endsWith('~manual');
+}
+
+/** The id suffix of the manual runs that routes cause. One that the route executes itself has a random part too. */
+export const BY_ROUTE = 'route~manual';
+
+export function isByRoute({ id }: RunRequest): boolean {
+  return firstAttemptId(id).endsWith(BY_ROUTE);
+}
+
+/** Whether a route has requested it and has already answered, so that it must wait for a busy job and not be skipped. */
+export function isRequestedByRoute({ id }: RunRequest): boolean {
+  return firstAttemptId(id).endsWith(`~${BY_ROUTE}`);
+}
+
+/** The id of a run that a route executes itself. */
+export function routeRunId(job: string, tickMs: number): string {
+  return runId(job, tickMs, 1, `${randomBytes(3).toString('hex')}-${BY_ROUTE}`);
 }
 
 /** Whether it is the first attempt at a missed tick. */

@@ -282,6 +282,7 @@ export class JobSupervisor {
     if (job.shards) await this.shards.complete(job, job.shards);
     else if (!job.isOncePerTick) await recordSkippedTicks(recorder, job);
     if ((logs.job(job.name).data.nextMs ?? Infinity) <= logs.nowMs) await this.unrecorded.probeGroup(job);
+    this.late.startDisplaced(job);
     await this.auditor.audit(job);
     await this.pending.startDue(job);
     this.selector.rest(job);

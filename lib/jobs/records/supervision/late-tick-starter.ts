@@ -5,6 +5,8 @@ import { wallNowMs } from '../../wall-clock.js';
 import { HEARTBEAT_MS } from '../membership.js';
 import type { RunRecorder } from '../run-recorder.js';
 import { latestTickOf } from '../state/job-state.js';
+import { isTriggered } from '../state/run-id.js';
+import { reasonOf } from '../state/run-reasons.js';
 import type { ForeignLeaderDetector } from './foreign-leader-detector.js';
 import { GRACE_MS, SETTLE_MS } from './missed-ticks.js';
 import type { SupervisorHost } from './supervisor-host.js';
@@ -27,7 +29,7 @@ export class LateTickStarter {
   /** The latest tick whose record this instance has seen. It outlasts a server that returns with older data. */
   private readonly seenMs = new WeakMap<JobDefinition, number>();
   private readonly calls = new WeakMap<JobDefinition, LateCall>();
-  /** No timer of the scheduler is certain to run before this time. */
+  /** Before this time, no timer of the scheduler is certain to run, and no job is certain to be ready. */
   private bootstrappedMs = Infinity;
 
   constructor(
@@ -58,7 +60,9 @@ export class LateTickStarter {
       nowMs - tickMs < Math.min(MAX_LATENESS_MS, keepMs / 2) &&
       (schedules.timeline(job)(tickMs) ?? Infinity) > nowMs &&
       // Without a lock of its own, the tick may have run unrecorded, or under the name that another release gives the job.
-      (job.isOncePerTick || tickMs > (plan?.confirmedSinceMs ?? Infinity)) &&
+      (job.isOncePerTick ||
+        tickMs > (plan?.confirmedSinceMs ?? Infinity) ||
+        this.isKnownUnstarted(job, tickMs)) &&
       !this.unrecorded.mayHaveRun(tickMs) &&
       this.leaders.leaderWithout(job, tickMs) === undefined &&
       !this.mayHaveLostRecord(job, tickMs)
@@ -71,32 +75,64 @@ export class LateTickStarter {
    * @returns whether the tick may yet start, so that it must not be reported
    */
   start(job: JobDefinition, tickMs: number): boolean {
-    const { schedules, starter, declined } = this.recorder;
+    const { logs, schedules, starter, declined } = this.recorder;
     const nowMs = wallNowMs();
+    const downUntilMs = Math.max(starter.downtime.endMs(job), this.bootstrappedMs);
     const call = this.calls.get(job);
-    // An outage may have stopped the late call too.
-    if (call?.tickMs === tickMs && starter.downtime.endMs(job) <= call.firedMs)
-      return nowMs - call.firedMs < GRACE_MS;
-    if (!this.mayRun(job, tickMs)) return false;
+    if (call?.tickMs === tickMs && nowMs - call.firedMs < GRACE_MS) return true;
+    // It is fired once more only if an outage has stopped the late call too.
+    if ((call?.tickMs === tickMs && downUntilMs < call.firedMs) || !this.mayRun(job, tickMs)) return false;
     // The `ShardCompleter` runs a tick that this instance had no shards for.
     if (job.shards && declined.of(job).some((tick) => tick.tickMs === tickMs)) return true;
     if (!job.isStarted() || !job.isMine() || this.recorder.isCrashLooping(job)) return true;
-    const source = schedules.inForce(job);
-    const wasLeftOut = tickMs <= Math.max(starter.downtime.endMs(job), this.bootstrappedMs);
-    if (!wasLeftOut || !(job.isOncePerTick || isSameSchedule(source, job.plan))) return false;
-    if (nowMs - tickMs < SETTLE_MS) return true;
-    this.calls.set(job, { tickMs, firedMs: nowMs });
-    this.host.scheduler.enqueue(job.name, { tickMs, source, isResumed: true });
+    if (tickMs > downUntilMs || !(job.isOncePerTick || isSameSchedule(schedules.inForce(job), job.plan)))
+      return false;
+    // The hooks of a start or an election may prepare the job, stop it, or run it themselves.
+    const { runs, orders } = logs.job(job.name).data;
+    const isBusy = orders.some(isTriggered) || runs.some((run) => !run.outcome && run.beganMs > tickMs);
+    if (nowMs - downUntilMs >= SETTLE_MS && !isBusy) this.fire(job, tickMs);
     return true;
+  }
+
+  /**
+   * Under `@Locked` or `waitForCompletion`, a tick cannot wait for a late run. If such a run would have fitted its period
+   * and has made the next tick skip, that tick is fired again. Call after skipped ticks have been recorded.
+   */
+  startDisplaced(job: JobDefinition): void {
+    const { logs, schedules } = this.recorder;
+    const call = this.calls.get(job);
+    if (!call || job.isOncePerTick || job.shards) return;
+    const { runs } = logs.job(job.name).data;
+    const next = schedules.timeline(job);
+    const tickMs = next(call.tickMs) ?? Infinity;
+    const { beganMs = Infinity, endedMs = 0 } = runs.find((run) => run.tickMs === call.tickMs) ?? {};
+    const isDisplaced = beganMs < tickMs && tickMs <= endedMs && endedMs - beganMs < tickMs - call.tickMs;
+    const records = runs.filter((run) => run.tickMs === tickMs);
+    const isSkipped =
+      records.length > 0 ? records.every((run) => reasonOf(run) === 'guard') : job.skipsWhileBusy;
+    if (isDisplaced && isSkipped && (next(tickMs) ?? Infinity) > wallNowMs()) this.fire(job, tickMs);
+  }
+
+  private fire(job: JobDefinition, tickMs: number): void {
+    this.calls.set(job, { tickMs, firedMs: wallNowMs() });
+    this.host.scheduler.enqueue(job.name, {
+      tickMs,
+      source: this.recorder.schedules.inForce(job),
+      isResumed: true,
+    });
+  }
+
+  /** The only instance knows that it has not started a tick, whatever the server has lost. */
+  isKnownUnstarted(job: JobDefinition, tickMs: number): boolean {
+    const { logs, starter } = this.recorder;
+    return starter.downtime.wasUnconfirmed(job, tickMs) && logs.replicas.withJob(job.name, 0).length === 1;
   }
 
   /** Whether the tick may have run after all, on a server that has since returned with older data. */
   private mayHaveLostRecord(job: JobDefinition, tickMs: number): boolean {
-    const { logs, membership, starter } = this.recorder;
+    const { logs, membership } = this.recorder;
     if (tickMs <= (this.seenMs.get(job) ?? Infinity)) return true;
-    // The only instance knows that it has not started the tick.
-    if (starter.downtime.wasUnconfirmed(job, tickMs) && logs.replicas.withJob(job.name, 0).length === 1)
-      return false;
+    if (this.isKnownUnstarted(job, tickMs)) return false;
     const { serverSinceMs } = logs.replicas;
     // An instance whose clock is ahead starts a tick before its time on the server.
     if (serverSinceMs !== undefined) return tickMs - Math.max(0, wallNowMs() - logs.nowMs) <= serverSinceMs;

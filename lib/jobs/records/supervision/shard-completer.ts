@@ -7,13 +7,15 @@ import type { RunRecorder } from '../run-recorder.js';
 import type { PendingRun, StoredRun } from '../state/job-data.js';
 import { RETAINED_RUNS } from '../state/job-state.js';
 import { isTriggered, runId } from '../state/run-id.js';
-import { explain } from '../state/run-reasons.js';
+import { explain, type Explanation } from '../state/run-reasons.js';
 import { hasShardsLeft, storedShards } from '../state/shard-progress.js';
 import type { DetectedFailures } from './detected-failures.js';
 import type { LateTickStarter } from './late-tick-starter.js';
 import { GRACE_MS, SETTLE_MS } from './missed-ticks.js';
 import type { SupervisorHost } from './supervisor-host.js';
 import type { UnrecordedRuns } from './unrecorded-runs.js';
+
+const SHARDS_RAN_LATER = explain('already-run', 'its shards have run for another request since');
 
 /** A tick, or a triggered run, for which some shards have not started. */
 interface OpenTick {
@@ -55,6 +57,7 @@ export class ShardCompleter {
     if (open.length > 0) await this.unrecorded.probeGroup(job);
     const windowMs = windowMsOf(shards);
     const due: number[] = [];
+    const covered: OpenTick[] = [];
     for (const tick of open) {
       const own = tick.of === shards.of ? tick.left & shards.owned() : 0n;
       const mayRunLate =
@@ -64,14 +67,17 @@ export class ShardCompleter {
       const needsNoRun =
         !tick.isManual && (this.unrecorded.mayHaveRun(tick.tickMs) || job.wasStopped(tick.tickMs));
       if (needsNoRun) continue;
-      if (tick.ageMs >= endMs + HEARTBEAT_MS) await this.report(job, tick);
+      if (tick.isManual && this.isMadeUpFor(job, tick)) covered.push(tick);
+      else if (tick.ageMs >= endMs + HEARTBEAT_MS) await this.report(job, tick);
       else if (tick.ageMs >= endMs || own === 0n) continue;
       else if (tick.isManual) await this.requestRest(job, shards, tick);
       else if (wallNowMs() - tick.tickMs >= SETTLE_MS) {
-        const skipped = await this.skipBusy(job, shards, tick, own);
+        const skipped = await this.skipBusy(job, tick, own);
         if ((own & ~skipped) !== 0n) due.push(tick.tickMs);
       }
     }
+    // These records come last, because they can push the run that has made up for them out of the history.
+    for (const tick of covered) await this.skipShards(job, tick, tick.left, SHARDS_RAN_LATER);
     if (due.length > 0 && !this.resuming.has(job)) void this.resume(job, due);
   }
 
@@ -159,28 +165,54 @@ export class ShardCompleter {
    * Finds the shards on which an earlier run of this instance was still working when the tick was due. Records them as
    * skipped for overlap, and returns their mask.
    */
-  private async skipBusy(
-    job: JobDefinition,
-    { of }: JobShards,
-    { tickMs }: OpenTick,
-    own: bigint,
-  ): Promise<bigint> {
-    const mask = own & this.recorder.shardRuns.busyAt(job, tickMs);
+  private async skipBusy(job: JobDefinition, tick: OpenTick, own: bigint): Promise<bigint> {
+    const mask = own & this.recorder.shardRuns.busyAt(job, tick.tickMs);
     if (mask === 0n) return mask;
+    await this.skipShards(
+      job,
+      tick,
+      mask,
+      explain('overlap', `an earlier run was still working on ${describeShards(mask)}`),
+    );
+    return mask;
+  }
+
+  private async skipShards(
+    job: JobDefinition,
+    { tickMs, isManual, of }: OpenTick,
+    mask: bigint,
+    why: Explanation,
+  ): Promise<void> {
     const { logs, replica } = this.recorder;
     const atMs = Math.floor(logs.nowMs);
+    const id = runId(job.name, tickMs, 1, isManual ? 'rest~manual' : randomPart());
     await logs.add(job.name, {
       type: 'late',
-      order: { id: runId(job.name, tickMs, 1, randomPart()), tickMs, cause: 'cron', attempt: 1 },
+      order: { id, tickMs, cause: isManual ? 'manual' : 'cron', attempt: 1 },
       replica,
       outcome: 'skipped',
-      reason: 'overlap',
-      error: `an earlier run was still working on ${describeShards(mask)}`,
+      ...why,
       beganMs: atMs,
       endedMs: atMs,
       shards: storedShards({ of, mask }),
     });
-    return mask;
+  }
+
+  /**
+   * Whether every leftover shard of a manual run has started since, for another one. Routes can start more runs than the
+   * other owners could join, because those get one request at a time.
+   */
+  private isMadeUpFor(job: JobDefinition, { tickMs, of, left }: OpenTick): boolean {
+    const { runs } = this.recorder.logs.job(job.name).data;
+    const later = runs.filter(
+      (run) =>
+        isTriggered(run) &&
+        run.beganMs >= tickMs &&
+        run.shards?.[0] === of &&
+        run.outcome !== 'missed' &&
+        run.outcome !== 'skipped',
+    );
+    return later.reduce((rest, { shards }) => rest & ~parseMask(shards?.[1]), left) === 0n;
   }
 
   /**
