@@ -10,7 +10,7 @@ import { PostgresServer } from '../support/servers/postgres-server.js';
 import { until } from '../support/until.js';
 
 const GUIDE = 'docs/getting-started.md';
-const NPM_FLAGS = ['--prefer-offline', '--no-audit', '--no-fund', '--ignore-scripts'];
+const NPM_FLAGS = ['--no-audit', '--no-fund', '--ignore-scripts'];
 const BUNDLE = 'main.js';
 const TIMEOUT_MS = 60_000;
 
@@ -53,7 +53,7 @@ async function install(tarball: string, folder: string): Promise<void> {
   await cp(join(root, 'test/package/existing-app'), folder, { recursive: true });
   await cp(tarball, join(folder, 'vendor', basename(tarball)));
   const [command = ''] = /^npm install .*\.tgz$/m.exec(sectionOf(GUIDE, 'Installation')) ?? [];
-  await run('sh', ['-c', `${command} ${NPM_FLAGS.join(' ')}`], { cwd: folder });
+  await run('sh', ['-c', `${command} --prefer-offline ${NPM_FLAGS.join(' ')}`], { cwd: folder });
 }
 
 /** Installs from only the files that a Dockerfile would copy. */
@@ -63,6 +63,7 @@ async function installForProduction(folder: string, deployed: string): Promise<v
   await rename(join(folder, 'vendor'), join(deployed, 'vendor'));
   for (const file of ['package.json', 'package-lock.json'])
     await cp(join(folder, file), join(deployed, file));
+  // Not from the cache alone, whose list of a package's versions may be older than the new lockfile.
   await run('npm', ['ci', '--omit=dev', ...NPM_FLAGS], { cwd: deployed });
 }
 
