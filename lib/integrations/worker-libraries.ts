@@ -7,6 +7,7 @@ import { runAsHandler } from '../core/boundaries/handler-scope.js';
 import { runUnawaited } from '../core/context/event-dispatch.js';
 import { annotatedMethodsOf } from '../nest/discovery/annotated-methods.js';
 import { hasWorkerMark } from '../nest/internals/worker-handlers.js';
+import { workerJobStorage } from '../nest/methods/ending-process.js';
 import { asTick } from '../nest/methods/handler-ticks.js';
 import { wrapTransparently, type Method } from '../nest/methods/method-wrapper.js';
 import { classOf, fieldsOf, hasMethods } from '../common/reflection.js';
@@ -33,7 +34,7 @@ export function trackHandlersOf(prototype: object | undefined): void {
 
   for (const [mark, name] of CLASS_MARKS)
     if (Reflect.hasMetadata(mark, type)) PATCHES.cqrsHandlers.wrap(prototype, name, asHandler);
-  for (const name of markedMethodsOf(prototype)) PATCHES.workerMethods.wrap(prototype, name, asHandler);
+  for (const name of markedMethodsOf(prototype)) PATCHES.workerMethods.wrap(prototype, name, asWorkerJob);
 
   if (hasMethods(prototype, 'loadEventListeners', 'subscribeToEventIfListener')) trackListeners(prototype);
   else if (hasMethods(prototype, 'explore', 'lookupSchedulers'))
@@ -51,7 +52,7 @@ export function trackHandlersOf(prototype: object | undefined): void {
   else if (hasMethods(prototype, 'registerWorkers', 'handleProcessor')) {
     // the explorer of @nestjs/bullmq, whose class of workers a test may have replaced
     const worker = (type as { _workerClass?: { prototype?: object } })._workerClass?.prototype;
-    if (hasMethods(worker, 'processJob')) PATCHES.bullMq.wrapRequired(worker, 'callProcessJob', asHandler);
+    if (hasMethods(worker, 'processJob')) PATCHES.bullMq.wrapRequired(worker, 'callProcessJob', asWorkerJob);
   }
 }
 
@@ -89,13 +90,19 @@ function trackListeners(loader: object): void {
 
 function trackBullMqWorker(prototype: object | undefined): void {
   if (hasMethods(prototype, 'callProcessJob', 'processJob'))
-    PATCHES.bullMq.wrap(prototype, 'callProcessJob', asHandler);
+    PATCHES.bullMq.wrap(prototype, 'callProcessJob', asWorkerJob);
 }
 
 function markedMethodsOf(prototype: object): string[] {
   return annotatedMethodsOf(prototype)
     .filter(([, method]) => hasWorkerMark(method))
     .map(([name]) => name);
+}
+
+function asWorkerJob(method: Method): Method {
+  return wrapTransparently(method, (self, args) =>
+    workerJobStorage.run(true, () => runAsHandler(() => Reflect.apply(method, self, args))),
+  );
 }
 
 function asHandler(method: Method): Method {

@@ -3,7 +3,7 @@ import 'reflect-metadata';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Controller, Post } from '@nestjs/common';
+import { Controller, Post, SetMetadata } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { redis } from '../../lib/backends/redis/index.js';
@@ -30,6 +30,11 @@ class Work {
   @Locked('yearly')
   async scheduled(): Promise<void> {}
 
+  @SetMetadata('PG_BOSS_JOB_METADATA', {})
+  async consume(method: 'scheduled' | 'unscheduled'): Promise<void> {
+    await this[method]();
+  }
+
   @Post()
   async request(): Promise<void> {
     console.log('request started');
@@ -53,11 +58,13 @@ function raiseIfAlone(signal: NodeJS.Signals): void {
   if (process.listenerCount(signal) === 1) process.off(signal, raiseIfAlone).kill(process.pid, signal);
 }
 
-/** The worker of another library would complete its job if one of these calls returned. */
+/** The worker of another library would complete its job if its call returned. Any other caller must go on. */
 async function callAsWorker(): Promise<void> {
   const leaders = app.get(LeaderService);
   while (leaders.isLeader('other')) await sleep(10);
-  for (const call of [work.scheduled(), work.unscheduled()]) void call.then(() => console.log('returned'));
+  for (const call of [work.consume('scheduled'), work.consume('unscheduled')])
+    void call.then(() => console.log('returned'));
+  await work.unscheduled();
   await sleep(100);
   console.log('closed');
 }

@@ -8,14 +8,8 @@ import type { JobPlan } from '../definitions/job-plan.js';
 import type { RunRequest } from '../definitions/run-request.js';
 import type { JobEntry } from './state/job-entry.js';
 import type { StoredRun } from './state/job-data.js';
-import {
-  unmergedMs,
-  DOUBLE_CLICK_MS,
-  keepsOverdueRuns,
-  MIN_KEEP_MS,
-  type JobState,
-} from './state/job-state.js';
-import { isByRoute, firstAttemptId, isPostponed, nextAttempt, runId } from './state/run-id.js';
+import { DOUBLE_CLICK_MS, keepsOverdueRuns, MIN_KEEP_MS, type JobState } from './state/job-state.js';
+import { firstAttemptId, isPostponed, nextAttempt, runId } from './state/run-id.js';
 import { PAUSED } from './state/run-reasons.js';
 import { droppedFailures, postFailure, retriedFailuresOf } from './dropped-retries.js';
 import { postponedTicksOf, resumeWithCatchUp } from './postponed-ticks.js';
@@ -193,9 +187,7 @@ export class JobRecords {
     const handle = await this.open(name);
     const job = handle.name;
     if (!handle.hasInstance) onOrphan(job);
-    // The run of a route is no earlier click of this request.
-    const byRoutes = handle.state.data.runs.filter(isByRoute);
-    const order = manualOrder(job, unmergedMs(tickMs ?? Math.round(this.logs.nowMs), byRoutes), by);
+    const order = tickMs === undefined ? this.manualOrderNow(job, by) : manualOrder(job, tickMs, by);
     const state = await handle.add({ type: 'order', order });
     const { orders, runs } = state.data;
     return [...runs, ...orders].findLast(({ cause }) => cause === 'manual')?.id ?? order.id;

@@ -4,8 +4,8 @@ import type { JobDefinition } from '../definitions/job-definition.js';
 import type { JobRecords } from './job-records.js';
 import type { RecorderParts } from './recorder-parts.js';
 import type { StartedRun } from './run-journal.js';
-import { unmergedMs } from './state/job-state.js';
-import { BY_ROUTE, routeRunId, runId } from './state/run-id.js';
+import { DOUBLE_CLICK_MS } from './state/job-state.js';
+import { routeRunId } from './state/run-id.js';
 import { storedShards } from './state/shard-progress.js';
 
 /**
@@ -48,15 +48,15 @@ export async function recordManualStart(
  *
  * @returns false if no live instance has the job
  */
-export async function requestManualRun(records: JobRecords, job: string, by: string): Promise<boolean> {
+export async function requestManualRun(records: JobRecords, job: string): Promise<boolean> {
   const handle = await records.open(job).catch(ignoreNotFound);
   if (!handle?.hasInstance) return false;
-  const order = records.manualOrderNow(handle.name, by);
-  const tickMs = unmergedMs(order.tickMs, handle.state.data.runs);
-  await handle.add({
-    type: 'order',
-    order: { ...order, id: runId(handle.name, tickMs, 1, BY_ROUTE), tickMs },
-  });
+  const { runs } = handle.state.data;
+  const isMerged = (ms: number): boolean =>
+    runs.some((run) => run.cause === 'manual' && Math.abs(run.tickMs - ms) < DOUBLE_CLICK_MS);
+  let { tickMs } = records.manualOrderNow(job, '');
+  while (isMerged(tickMs)) tickMs += DOUBLE_CLICK_MS;
+  await records.trigger(job, {}, undefined, tickMs);
   return true;
 }
 

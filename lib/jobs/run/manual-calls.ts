@@ -72,7 +72,7 @@ export class ManualCalls {
   }
 
   /**
-   * A route that has answered did not await the call. A helper or decorator in between would make the refusal an
+   * A handler that has returned did not await the call. A helper or decorator in between would make the refusal an
    * unhandled rejection, so its log line has to do.
    */
   private async rethrowIfAwaited(error: unknown, route: Route): Promise<undefined> {

@@ -7,7 +7,6 @@ import type { LeaseSource } from '../../runtime/lease-source.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
 import { overlapKey } from '../definitions/tick-key.js';
 import type { TickSettings } from '../definitions/tick-settings.js';
-import { isCatchUp, isRequestedByRoute } from '../records/state/run-id.js';
 import { currentRunScope } from '../run-scope.js';
 import { outlastingLeaseMs } from '../../spi/failover.js';
 
@@ -22,7 +21,7 @@ export class OverlapGuard {
 
   /**
    * Returns the lock, or the reason to skip the run. Retries and catch-up runs wait even under `skip`, because they
-   * make up for an earlier tick. So does a run that a route has requested.
+   * make up for an earlier tick.
    *
    * @param cancelled ends the wait with its reason
    */
@@ -32,10 +31,8 @@ export class OverlapGuard {
     cancelled: AbortSignal,
   ): Promise<HeldLease | Refusal> {
     const { closing } = this.context.shutdown;
-    const order = currentRunScope()?.order;
-    const isOwed =
-      order !== undefined && (order.cause === 'retry' || isCatchUp(order) || isRequestedByRoute(order));
-    const waits = overlap === 'queue' || isOwed;
+    const cause = currentRunScope()?.order.cause;
+    const waits = overlap === 'queue' || cause === 'retry' || cause === 'misfire';
     const end = new CombinedSignal(closing.aborted || !waits ? [cancelled] : [cancelled, closing]);
     const options = {
       wait: waits && !closing.aborted ? Infinity : 0,

@@ -102,7 +102,7 @@ function jobOf(
       return plan;
     },
     sites: new Set([site, ...inheritedLabels(type.prototype, property)]),
-    policy: perTick?.policy ?? { isLocked: guards.some(({ kind }) => kind === 'locked') && !shards },
+    policy: perTick?.policy ?? {},
     lockAtMostMs: guards.find(({ kind, atMostMs }) => kind === 'locked' && atMostMs !== undefined)?.atMostMs,
     isOncePerTick: perTick !== undefined,
     isRecorded,

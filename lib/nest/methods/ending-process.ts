@@ -1,16 +1,17 @@
-import { findRequestScope } from '../../core/boundaries/request-scope.js';
+/** Keeps the workers of other libraries from using up their jobs during the drain before an unhandled signal. */
+import { sharedSlot } from '../../common/async/async-storage.js';
 import type { RuntimeContext } from '../../runtime/runtime-context.js';
-import { currentRoute } from '../handlers/route-calls.js';
 import { runStorage } from './run-storage.js';
 
+/** Set in a job of a known worker library. */
+export const workerJobStorage = sharedSlot<true>('worker-job');
+
 /**
- * Returns a Promise that never settles, for a call that the drain before an unhandled signal would refuse. The workers of
- * other libraries go on during that drain, and would complete or fail their whole backlog with such refusals. If the call
- * is still open when the process ends, its job is delivered again. A run, a route and a consumer of this package learn of
- * a refusal, so they get undefined.
+ * Returns a Promise that never settles, for a worker's call that the drain would refuse. No hook has stopped the worker,
+ * so it would complete or fail its whole backlog with such refusals. A job that is still open when the process ends is
+ * delivered again. Returns undefined for any other caller.
  */
 export function stallUntilExit({ shutdown }: RuntimeContext): Promise<never> | undefined {
-  if (!shutdown.endsProcess) return undefined;
-  const isTold = runStorage.getStore()?.isOpen || currentRoute()?.isOpen || findRequestScope()?.onSkip;
-  return isTold ? undefined : new Promise(() => undefined);
+  const isWorker = shutdown.endsProcess && workerJobStorage.getStore() && !runStorage.getStore()?.isOpen;
+  return isWorker ? new Promise(() => undefined) : undefined;
 }

@@ -106,8 +106,6 @@ export interface JobTracker {
   claimedRun(): ClaimedRun | undefined;
   /** Returns the tick of the enclosing run, unless a user has triggered it. Absent without a job runtime. */
   currentTick?(): Date | undefined;
-  /** If a route has requested the enclosing run of this job, returns the signal that ends its wait for a lock. */
-  requestedRunSignal?(call: ScheduledCall): AbortSignal | undefined;
   /** Marks the enclosing run as skipped, if `site` is one of its own guards. */
   markSkipped(site: string, why: string, code: RefusalCode): void;
   /** Runs the ticks that the previous leader has handed off. Returns undefined if the group has no jobs. */

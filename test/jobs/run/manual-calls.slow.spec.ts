@@ -155,17 +155,15 @@ describe('with job records', () => {
       return { both, finish };
     }
 
-    it('calls on any instance share one run after the current one', async () => {
+    it('a call on any instance requests a run, which is recorded as skipped like that of trigger', async () => {
       const { both, finish } = await startBusy();
-      for (const one of [...both, ...both]) {
+      for (const one of both) {
         expect(await one.post()).toBeUndefined();
-        await fixture.pass(4_000);
+        await fixture.pass(5_000);
       }
       await finish();
-      expect(
-        await outcomesIn(both[0]).then((all) => all.filter((one) => one === 'manual done')),
-      ).toHaveLength(2);
-      expect(fixture.ran).toHaveLength(2);
+      expect(new Set(await outcomesIn(both[0]))).toEqual(new Set(['manual done', 'manual skipped']));
+      expect(fixture.ran).toHaveLength(1);
     });
 
     it('a call with arguments is refused', async () => {
@@ -176,16 +174,6 @@ describe('with job records', () => {
     });
   });
 
-  it('runs a requested run when other code has released its lock', async () => {
-    const [leader, follower] = await start(() => [LeaderOnly(), Locked('key')]);
-    const lease = await leader.locks.acquire('key');
-    await follower.post();
-    await fixture.pass(20_000);
-    await lease.release();
-    await fixture.pass(10_000);
-    expect([fixture.ran, fixture.alerts]).toEqual([['instance-1 manual'], []]);
-  });
-
   it('only logs the refusal of a helper that the route has not awaited', async () => {
     const [, follower] = await start(() => [LeaderOnly()]);
     let helper: Promise<unknown> | undefined;
@@ -194,14 +182,6 @@ describe('with job records', () => {
       'went on',
       [expect.stringContaining('did not run for this request')],
     ]);
-  });
-
-  it('does not merge a trigger with the run of a route', async () => {
-    const [leader] = await start(() => [LeaderOnly()]);
-    await leader.post();
-    await Promise.all([leader.jobs.trigger('Job.run'), leader.jobs.trigger('Job.run')]);
-    await fixture.pass(10_000);
-    expect(fixture.ran).toHaveLength(2);
   });
 
   it('reports no shard that has run since, after more calls than its owner could join', async () => {

@@ -502,14 +502,6 @@ export function diedRunOf(run: StoredRun, by: string, atMs: number): StoredRun {
   return { ...run, endedMs: atMs, outcome: 'died', error, foundBy: by };
 }
 
-/** Returns the first time from `tickMs` on at which a manual request is not merged with one of these runs. */
-export function unmergedMs(tickMs: number, runs: readonly RunRequest[]): number {
-  const isMerged = runs.some(
-    (run) => run.cause === 'manual' && Math.abs(run.tickMs - tickMs) < DOUBLE_CLICK_MS,
-  );
-  return isMerged ? unmergedMs(tickMs + DOUBLE_CLICK_MS, runs) : tickMs;
-}
-
 /** The latest scheduled tick with a record, up to a time; -Infinity if there is none. */
 export function latestTickOf(runs: readonly StoredRun[], untilMs: number): number {
   const scheduled = runs.filter(

@@ -17,21 +17,9 @@ export function isTriggered({ id }: RunRequest): boolean {
   return firstAttemptId(id).endsWith('~manual');
 }
 
-/** The id suffix of the manual runs that routes cause. One that the route executes itself has a random part too. */
-export const BY_ROUTE = 'route~manual';
-
-export function isByRoute({ id }: RunRequest): boolean {
-  return firstAttemptId(id).endsWith(BY_ROUTE);
-}
-
-/** Whether a route has requested it and has already answered, so that it must wait for a busy job and not be skipped. */
-export function isRequestedByRoute({ id }: RunRequest): boolean {
-  return firstAttemptId(id).endsWith(`~${BY_ROUTE}`);
-}
-
-/** The id of a run that a route executes itself. */
+/** The id of a manual run that a route executes itself. It is random, because no other instance may take that run. */
 export function routeRunId(job: string, tickMs: number): string {
-  return runId(job, tickMs, 1, `${randomBytes(3).toString('hex')}-${BY_ROUTE}`);
+  return runId(job, tickMs, 1, `${randomBytes(3).toString('hex')}~manual`);
 }
 
 /** Whether it is the first attempt at a missed tick. */

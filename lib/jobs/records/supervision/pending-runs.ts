@@ -6,7 +6,7 @@ import { MAX_CONCURRENT_CATCH_UP } from '../../rules/misfire-rule.js';
 import type { RunRecorder } from '../run-recorder.js';
 import type { PendingRun, StoredRun } from '../state/job-data.js';
 import { RETAINED_RUNS, type JobState } from '../state/job-state.js';
-import { isCatchUp, isRequestedByRoute, isTriggered } from '../state/run-id.js';
+import { isCatchUp, isTriggered } from '../state/run-id.js';
 import { explain } from '../state/run-reasons.js';
 import { dependencyStatus } from './dependency-status.js';
 import type { DetectedFailures } from './detected-failures.js';
@@ -66,8 +66,6 @@ export class PendingRuns {
    * @param starting the runs whose start the log may not show yet
    */
   private hasRoomFor(job: JobDefinition, order: PendingRun, starting: readonly PendingRun[]): boolean {
-    // Further calls by routes join the run while it is pending, so they form no backlog at the lock.
-    if (isRequestedByRoute(order) && excludesOwnRuns(job)) return this.openRuns(job).length === 0;
     if (!isCatchUp(order) && !isRetry(order)) return true;
     const active = [...this.openRuns(job), ...starting];
     const catchUps = new Set(active.filter(isCatchUp).map(({ id }) => id)).size;
