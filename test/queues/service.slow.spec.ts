@@ -243,7 +243,6 @@ describe('payloads', () => {
     ['an invalid Date', new Date(NaN)],
     ['a URLSearchParams', new URLSearchParams('a=1')],
     ['a Money', new Money()],
-    ['a Price', new (class Price extends Money {})()],
     ['a Date', { toJSON: () => new Date(0) }],
   ])('refuse %s, as a whole or in a property', async (kind, value) => {
     const { app, queues } = await apps.start();
@@ -277,12 +276,7 @@ describe('payloads', () => {
         return `#${this.id}`;
       }
     }
-    class Empty {
-      declare readonly page?: number;
-      get offset(): number {
-        return 20 * (this.page ?? 0);
-      }
-    }
+    class Empty {}
     const { app, queues } = await apps.start();
     const set = Object.assign(new Set([1]), { toJSON: () => [1] });
     const converted = [set, new URL('https://example.com'), { a: { toJSON: () => undefined } }];

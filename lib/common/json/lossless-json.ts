@@ -91,7 +91,7 @@ function lossyKind(value: unknown): string | undefined {
   if (prototype === null || Reflect.getPrototypeOf(prototype) === null) return undefined;
   if (types.isBoxedPrimitive(value)) return undefined;
   if (Error.isError(value)) return 'an Error';
-  const isOpaque = OPAQUE.some((is) => is(value)) || hidesContent(value);
+  const isOpaque = OPAQUE.some((is) => is(value)) || hidesContent(value, prototype);
   return isOpaque ? className(value) : undefined;
 }
 
@@ -105,15 +105,11 @@ const OPAQUE = [
   types.isArrayBufferView,
 ];
 
-/** The use of a private field, also as TypeScript, SWC and esbuild compile it for older targets. */
-const PRIVATE_FIELD = /\bthis\.#|private_?(?:field|get)/i;
-
 /** Distinguishes built-ins and classes with private fields from a DTO that is merely empty. */
-function hidesContent(value: object): boolean {
+function hidesContent(value: object, prototype: object): boolean {
   if (Object.keys(value).length > 0) return false;
-  for (let type: unknown = value.constructor; typeof type === 'function'; type = Reflect.getPrototypeOf(type))
-    if (PRIVATE_FIELD.test(Function.prototype.toString.call(type))) return true;
-  return Symbol.toStringTag in value;
+  const members = Object.values(Object.getOwnPropertyDescriptors(prototype));
+  return Symbol.toStringTag in value || members.some((member) => 'get' in member);
 }
 
 function className(value: object): string {

@@ -173,7 +173,7 @@ describe('a startup hook', () => {
   });
 });
 
-it('the only leader runs a tick that it could not record before the server returned empty', async () => {
+it('the only leader reports an unrecorded tick if the server returns empty, because another instance may have run it', async () => {
   const server = new VolatileServer(fixture.cluster, true);
   const leader = await start(() => [cron(), LeaderOnly()]);
   await fixture.until('02:59:59');
@@ -182,7 +182,30 @@ it('the only leader runs a tick that it could not record before the server retur
   server.rollBack();
   leader.heal();
   await fixture.until('03:02:00');
+  expect([fixture.ran, fixture.reported]).toEqual([[], [`${JOB} missed data-lost`]]);
+});
+
+it('the only leader runs a tick that it could not record when a durable server returns', async () => {
+  const leader = await start(() => [cron(), LeaderOnly()]);
+  await fixture.until('02:59:59');
+  leader.cut('before');
+  await fixture.until('03:00:40');
+  leader.heal();
+  await fixture.until('03:02:00');
   expect([fixture.runsOf(JOB), fixture.reported]).toEqual([['03:00:00'], []]);
+});
+
+it('a tick that is still waiting for its lock after a late run is not fired again', async () => {
+  const job = (): MethodDecorator[] => [
+    cron('* * * * *', { waitForCompletion: true }),
+    Locked('job', { wait: '2m' }),
+  ];
+  const instance = await restart('03:00:45', job, (one) => sleep(one, 20_000));
+  await fixture.until('03:00:55');
+  const request = instance.locks.using('job', { wait: '2m' }, () => sleep(instance, 15_000));
+  await fixture.until('03:02:59');
+  await request;
+  expect(fixture.runsOf(JOB).filter((tick) => tick === '03:01:00')).toHaveLength(1);
 });
 
 it.each(['02:59:58', '03:00:05'])(

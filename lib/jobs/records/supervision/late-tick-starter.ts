@@ -60,9 +60,7 @@ export class LateTickStarter {
       nowMs - tickMs < Math.min(MAX_LATENESS_MS, keepMs / 2) &&
       (schedules.timeline(job)(tickMs) ?? Infinity) > nowMs &&
       // Without a lock of its own, the tick may have run unrecorded, or under the name that another release gives the job.
-      (job.isOncePerTick ||
-        tickMs > (plan?.confirmedSinceMs ?? Infinity) ||
-        this.isKnownUnstarted(job, tickMs)) &&
+      (job.isOncePerTick || tickMs > (plan?.confirmedSinceMs ?? Infinity)) &&
       !this.unrecorded.mayHaveRun(tickMs) &&
       this.leaders.leaderWithout(job, tickMs) === undefined &&
       !this.mayHaveLostRecord(job, tickMs)
@@ -108,8 +106,11 @@ export class LateTickStarter {
     const { beganMs = Infinity, endedMs = 0 } = runs.find((run) => run.tickMs === call.tickMs) ?? {};
     const isDisplaced = beganMs < tickMs && tickMs <= endedMs && endedMs - beganMs < tickMs - call.tickMs;
     const records = runs.filter((run) => run.tickMs === tickMs);
+    // Only a leader skips without a record. The call of a `@Locked` may still be waiting.
     const isSkipped =
-      records.length > 0 ? records.every((run) => reasonOf(run) === 'guard') : job.skipsWhileBusy;
+      records.length > 0
+        ? records.every((run) => reasonOf(run) === 'guard')
+        : job.skipsWhileBusy && job.election !== undefined;
     if (isDisplaced && isSkipped && (next(tickMs) ?? Infinity) > wallNowMs()) this.fire(job, tickMs);
   }
 
@@ -122,20 +123,16 @@ export class LateTickStarter {
     });
   }
 
-  /** The only instance knows that it has not started a tick, whatever the server has lost. */
-  isKnownUnstarted(job: JobDefinition, tickMs: number): boolean {
-    const { logs, starter } = this.recorder;
-    return starter.downtime.wasUnconfirmed(job, tickMs) && logs.replicas.withJob(job.name, 0).length === 1;
-  }
-
   /** Whether the tick may have run after all, on a server that has since returned with older data. */
   private mayHaveLostRecord(job: JobDefinition, tickMs: number): boolean {
-    const { logs, membership } = this.recorder;
+    const { logs, membership, starter } = this.recorder;
     if (tickMs <= (this.seenMs.get(job) ?? Infinity)) return true;
-    if (this.isKnownUnstarted(job, tickMs)) return false;
     const { serverSinceMs } = logs.replicas;
     // An instance whose clock is ahead starts a tick before its time on the server.
     if (serverSinceMs !== undefined) return tickMs - Math.max(0, wallNowMs() - logs.nowMs) <= serverSinceMs;
+    // The only instance knows that it has not started the tick, and a durable server would still list any other one.
+    if (starter.downtime.wasUnconfirmed(job, tickMs) && logs.replicas.withJob(job.name, 0).length === 1)
+      return false;
     // A durable server loses at most the last writes before a failover, which this instance may not have read.
     const { lastBeatBeforeGapMs } = membership;
     return lastBeatBeforeGapMs - SETTLE_MS < tickMs && tickMs <= lastBeatBeforeGapMs + HEARTBEAT_MS;
