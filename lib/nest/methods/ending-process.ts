@@ -13,5 +13,5 @@ export const workerJobStorage = sharedSlot<true>('worker-job');
  */
 export function stallUntilExit({ shutdown }: RuntimeContext): Promise<never> | undefined {
   const isWorker = shutdown.endsProcess && workerJobStorage.getStore() && !runStorage.getStore()?.isOpen;
-  return isWorker ? new Promise(() => undefined) : undefined;
+  return isWorker ? Promise.withResolvers<never>().promise : undefined;
 }
