@@ -2,12 +2,7 @@
 import type { LeaseSource } from '../runtime/lease-source.js';
 import { onceAborted } from '../common/async/abort.js';
 import { nestLogSink } from '../nest/logging/log-sink.js';
-import {
-  errorMessage,
-  LockTimeoutError,
-  LockUnavailableError,
-  type LockError,
-} from '../common/errors/errors.js';
+import { errorMessage, LockTimeoutError, LockUnavailableError } from '../common/errors/errors.js';
 import type { HeldLease } from '../core/lease/lease.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
 import { pause, finishedWithin } from '../common/time/timeouts.js';
@@ -126,11 +121,13 @@ export class ShardGroup {
 
   /** Reads the membership, then releases or acquires shards to meet the quota. */
   private async balance(): Promise<void> {
-    for (const shard of this.shards.values()) if (!shard.owned) this.release(shard);
+    for (const shard of this.shards.values()) if (shard.isLost) this.release(shard);
     const stopped = this.work.unreportedStops();
     let hasMore = true;
     while (hasMore) {
       const share = await this.share();
+      // Those that ended with the membership stay until the server responds, so that an outage reports them as lost.
+      for (const shard of this.shards.values()) if (!shard.owned) this.release(shard);
       if (this.closing.signal.aborted || share === undefined) return;
       if (share.shards > 0 && share.members > 1) {
         this.warnOfStoppedTimers(stopped.splice(0));
@@ -180,7 +177,7 @@ export class ShardGroup {
     });
     onceAborted(lease.guardSignal, () => {
       const { loss } = lease;
-      if (loss) for (const shard of this.shards.values()) this.release(shard, loss);
+      if (loss) for (const shard of this.shards.values()) shard.revoke(loss);
     });
     return lease;
   }
@@ -237,13 +234,13 @@ export class ShardGroup {
   /**
    * Waits a bounded time for its work to stop, even if the lock is lost, because this instance may reacquire the shard.
    */
-  private release(shard: OwnedShard, loss?: LockError): void {
+  private release(shard: OwnedShard): void {
     const { clock, shutdown } = this.context;
     const key = membersKey(this.settings.group);
     if (shard.isReleasing) return;
     shard.isReleasing = true;
     const leave = async (): Promise<void> => {
-      const hasStopped = await finishedWithin(clock, this.settings.handoffTimeoutMs, shard.vacate(loss));
+      const hasStopped = await finishedWithin(clock, this.settings.handoffTimeoutMs, shard.vacate());
       if (!hasStopped && !shutdown.awaitedRuns.has(key)) this.warnOfOverrun();
       await shutdown.awaitedRuns.runAfter(() => shard.release(), key);
       this.shards.delete(shard.index);

@@ -66,6 +66,10 @@ export class OwnedShard implements Shard {
     return !this.revocation.signal.aborted && this.lease.held;
   }
 
+  get isLost(): boolean {
+    return this.lease.loss !== undefined;
+  }
+
   assertOwned(): void {
     this.recordCheck();
     this.lease.assertHeld();
@@ -96,14 +100,15 @@ export class OwnedShard implements Shard {
     return [...this.work.values()].includes(guard);
   }
 
-  /**
-   * Aborts the shard's signal and waits for its work to settle.
-   *
-   * @param loss the reason, unless the shard is being reassigned
-   */
-  async vacate(loss?: LockError): Promise<void> {
+  /** Aborts the shard's signal, but keeps its lock. */
+  revoke(reason: LockError): void {
+    this.revocation.abort(reason);
+  }
+
+  /** Aborts the shard's signal and waits for its work to settle. */
+  async vacate(): Promise<void> {
     const message = `The shard ${this.index} of "${this.group}" is being reassigned to another instance; stop working on it.`;
-    this.revocation.abort(loss ?? new LockError(message, { key: this.lease.key }));
+    this.revoke(new LockError(message, { key: this.lease.key }));
     await Promise.allSettled(this.work.keys());
   }
 
