@@ -30,7 +30,8 @@ jobs:
     # The tests are developed against the servers of Debian 12.
     container:
       image: node:26-bookworm
-      options: --init --shm-size=1g
+      # The tests of PID 1 create a namespace, which Docker allows only with that capability.
+      options: --init --shm-size=1g --cap-add=SYS_ADMIN
     timeout-minutes: ${{ matrix.step == 'exhaustive' && 300 || 45 }}
     steps:
       - uses: actions/checkout@v5

@@ -1,5 +1,5 @@
 /** SIGTERM and SIGINT in an application that has not enabled Nest's shutdown hooks. */
-import { spawn, spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, expect, test } from '@jest/globals';
@@ -13,7 +13,6 @@ import { until, untilReady } from '../support/until.js';
 
 const PROGRAM = 'test/module/unhandled-signals-child';
 const UNSHARE = ['unshare', '--user', '--map-root-user', '--pid', '--fork', '--kill-child'];
-const asInit = spawnSync(UNSHARE[0]!, [...UNSHARE.slice(1), 'true']).status === 0 ? test : test.skip;
 
 let library: CompiledLibrary;
 let server: RedisServer;
@@ -119,7 +118,7 @@ test('an event that code emits is no signal', async () => {
   expect((await response).status).toBe(201);
 });
 
-asInit('the first process of a container answers its requests, and exits', async () => {
+test('the first process of a container answers its requests, and exits', async () => {
   const app = await start('', UNSHARE);
   const response = fetch(app.url, { method: 'POST', headers: { connection: 'close' } });
   await until(() => app.lines.includes('request started'), 'the request is at work');
@@ -129,7 +128,7 @@ asInit('the first process of a container answers its requests, and exits', async
   expect([(await response).status, await app.ended, await heldKeys()]).toEqual([201, 143, []]);
 });
 
-asInit('a second signal ends the first process of a container at once', async () => {
+test('a second signal ends the first process of a container at once', async () => {
   const app = await start('', UNSHARE);
   app.signal('SIGTERM');
   await app.draining();
