@@ -12,7 +12,7 @@ export const matcher = (...globs) => picomatch(globs.map((glob) => `${glob}{,.sl
 
 /** CI repeats these on Nest 10 and 11, because they reach Nest's internals or companion packages. */
 const dependsOnNestVersion = matcher(
-  '**/{versions,internals,hook-order,request-boundary,scheduled,health,application-stores,middleware-errors,streamed-routes}.e2e',
+  '**/{versions,internals,hook-order,request-boundary,scheduled,health,application-stores,middleware-errors,streamed-routes,stream-producers,stream-boundaries}.e2e',
 );
 
 /** CI repeats these on Nest 10 only, because the module system, the order of hooks and guards changed with Nest 11. */

@@ -10,13 +10,17 @@ export async function importSnippet<Exports>(
 ): Promise<Exports> {
   const [code] = blocksOf(sectionOf(`docs/guides/${guide}.md`, heading), 'ts');
   if (code === undefined) throw new Error(`${guide} has no snippet under "${heading}".`);
+  return importCode<Exports>(guide, edit(code));
+}
+
+export async function importCode<Exports>(name: string, code: string): Promise<Exports> {
   // from there, imports resolve to the companions' packages as well
   const parent = join(root, 'test/companions/.tmp');
   mkdirSync(parent, { recursive: true });
   const folder = mkdtempSync(join(parent, 'recipe-'));
   try {
-    const file = join(folder, `${guide}.ts`);
-    writeFileSync(file, edit(code));
+    const file = join(folder, `${name}.ts`);
+    writeFileSync(file, code);
     return (await import(file)) as Exports;
   } finally {
     rmSync(folder, { recursive: true, force: true });

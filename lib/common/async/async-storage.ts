@@ -58,6 +58,22 @@ export function privateStorage<T>(): AsyncLocalStorage<T> {
   return own(new AsyncLocalStorage<T>());
 }
 
+/**
+ * Returns a function that runs code with this package's stores as they are now. It leaves the application's stores
+ * alone, so one that the code enters with `enterWith` reaches its caller.
+ */
+export function captureOwnStores(): (body: () => unknown) => unknown {
+  const stores = [...ownStorages].map((storage) => ({ storage, store: storage.getStore() }));
+  const entered = stores.filter(({ store }) => store !== undefined);
+  return (body) =>
+    entered.reduce(
+      (inner, { storage, store }) =>
+        () =>
+          storage.run(store, inner),
+      body,
+    )();
+}
+
 function keyOf(name: string): symbol {
   return Symbol.for(`nestjs-interlock.${name}`);
 }

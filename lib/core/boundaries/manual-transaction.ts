@@ -14,7 +14,7 @@ import { scopesOfAwaiting } from '../context/emitter.js';
 import { CallSite } from './call-site.js';
 import { callerContext, stillOpen } from './caller-context.js';
 import { isInContext, isSuspended, reportStatement } from './escaped-client.js';
-import { enclosingRequestScopes, type RequestScope } from './request-scope.js';
+import { enclosingRequestScopes, findRunningScope, type RequestScope } from './request-scope.js';
 import { TransactionBoundaries } from './transaction-boundaries.js';
 import type { Transaction } from './transaction.js';
 
@@ -32,6 +32,8 @@ export class ManualTransaction {
   hasDirectCaller = false;
   /** Whether a statement came from outside the transaction's async context, which proves that a helper is involved. */
   hasEscaped = false;
+  /** Whether it has stayed open between two steps of a streamed reply. */
+  spansSteps = false;
   /** The number of statements so far. */
   statements = 0;
   /** Called when the transaction ends or gets a direct caller. Either can settle which transaction a waiting call is in. */
@@ -80,11 +82,8 @@ export class ManualTransaction {
 
   /** Records the transaction in the running handler, if there is one. A transaction joins only one handler. */
   joinHandler(): void {
-    if (this.scope) return;
-    this.scope = currentHandler();
-    if (!this.scope) return;
-    (this.scope.manualTransactions ??= new Set()).add(this);
-    unscoped.delete(this);
+    const scope = this.scope ? undefined : currentHandler();
+    if (scope) this.join(scope);
   }
 
   /** The canonical keys of a lock service under which the transaction has run statements. Callers add to the set. */
@@ -146,6 +145,14 @@ export class ManualTransaction {
   }
 
   /**
+   * Whether the running code is a later step of the stream that has this transaction. A generator resumes in the async
+   * context of its reader, which lacks the transaction.
+   */
+  isResumedByCaller(): boolean {
+    return this.spansSteps && findRunningScope() === this.scope;
+  }
+
+  /**
    * Defers a warning until the handler commits the transaction from outside the transaction's async context. Such a
    * commit proves that a helper returned the transaction to that handler. Only the handler's first warning is kept.
    *
@@ -165,11 +172,21 @@ export class ManualTransaction {
     if (this.hasOutlivedScope) listener();
   }
 
-  /** Call when the handler ends before the transaction, which from then on belongs to no running handler. */
-  outliveScope(): void {
+  /** Call when the handler ends before the transaction. Without a running successor, it then belongs to no handler. */
+  outliveScope(successor?: RequestScope): void {
+    if (successor?.acceptsTransactions) {
+      this.spansSteps = true;
+      return this.join(successor);
+    }
     this.hasOutlivedScope = true;
     unscoped.add(this);
     this.outlivedListener?.();
+  }
+
+  private join(scope: RequestScope): void {
+    this.scope = scope;
+    (scope.manualTransactions ??= new Set()).add(this);
+    unscoped.delete(this);
   }
 
   /** Unregisters the transaction, and logs the warning that `warnIfCommittedBy` has deferred. */

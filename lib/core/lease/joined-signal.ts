@@ -26,6 +26,10 @@ export class JoinedSignal {
     if (limit) onceAborted(limit, this.abortIfEnded);
   }
 
+  abort(reason: Error): void {
+    this.controller.abort(reason);
+  }
+
   /**
    * The locks and the enclosing leases may outlive this lease, so its listeners are removed from them. `limit` does
    * not, so that listener can stay.

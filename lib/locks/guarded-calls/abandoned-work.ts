@@ -8,7 +8,7 @@ import { abandon, abandonment } from '../../nest/handlers/abandoned-call.js';
 import { isStreamingCall, type HandlerCall } from '../../nest/handlers/handler-call.js';
 import { rawResponseOf } from '../../nest/handlers/handler-response.js';
 import type { RunningCall } from './guarded-call.js';
-import { ttlOf } from './returned-stream.js';
+import { ttlOf } from './stream-watcher.js';
 
 /**
  * Keeps a guarded Observable subscribed, and so locked, after its request has timed out or its client has left.

@@ -4,7 +4,7 @@ import { hasConnectableSource, needsSubscriber } from '../../core/lease/lazy-res
 import { TeardownSafeSubscriber } from '../../nest/methods/teardown-errors.js';
 import { abandon } from '../../nest/handlers/abandoned-call.js';
 import type { RunningCall } from './guarded-call.js';
-import { ttlOf } from './returned-stream.js';
+import { ttlOf } from './stream-watcher.js';
 
 /** The results of {@link startIfRunning}, which the other guards of a method must follow too. */
 const started = new WeakSet<object>();

@@ -1,9 +1,9 @@
 /** Tells a transport or an interceptor that drops a result, after a disconnect or a timeout, from any other subscriber or reader. */
-import { StreamableFile } from '@nestjs/common';
 import { Observable } from 'rxjs';
 import { needsSubscriber } from '../../core/lease/lazy-result.js';
 import type { HandlerCall } from './handler-call.js';
 import { TeardownSafeSubscriber } from '../methods/teardown-errors.js';
+import { noteReply } from '../streams/sent-stream.js';
 
 export interface Abandonment {
   call?: HandlerCall | undefined;
@@ -15,9 +15,6 @@ const SHARED = Symbol.for('nestjs-interlock.abandoned-call');
 const shared = globalThis as { [SHARED]?: Abandonment };
 /** The call whose result is being unsubscribed right now. RxJS tears a chain down synchronously. */
 export const abandonment: Readonly<Abandonment> = (shared[SHARED] ??= {});
-
-/** The streams of the `StreamableFile`s that handlers have returned. */
-export const returnedFiles = new WeakSet<object>();
 
 /** Sets {@link abandonment} for the duration of `unsubscribe`. */
 export function abandon({ call, isFinal }: Abandonment, unsubscribe: () => void): void {
@@ -32,7 +29,7 @@ export function abandon({ call, isFinal }: Abandonment, unsubscribe: () => void)
 
 /** Passes the result of a handler or of its interceptors through, and reports if its subscriber drops it. */
 export function reportAbandonment(call: HandlerCall, result: unknown): unknown {
-  if (result instanceof StreamableFile) returnedFiles.add(Object(result.getStream()) as object);
+  noteReply(call, result);
   if (!needsSubscriber(result)) return result;
   return new Observable((subscriber) => {
     if (subscriber.closed) return;
@@ -42,8 +39,10 @@ export function reportAbandonment(call: HandlerCall, result: unknown): unknown {
       notify();
     };
     const inner = new TeardownSafeSubscriber({
-      next: (value) =>
-        subscriber.next(value instanceof StreamableFile ? reportAbandonment(call, value) : value),
+      next: (value) => {
+        noteReply(call, value);
+        subscriber.next(value);
+      },
       error: (error: unknown) => end(() => subscriber.error(error)),
       complete: () => end(() => subscriber.complete()),
     });

@@ -1,6 +1,7 @@
 /** Tells a decorator which request it serves. An interceptor learns that from its execution context. */
 import type { ExecutionContext } from '@nestjs/common';
 import { sharedSlot } from '../../common/async/async-storage.js';
+import type { RequestScope } from '../../core/boundaries/request-scope.js';
 import { inheritedLabels } from '../discovery/method-label.js';
 import { propertyOf } from '../discovery/method-property.js';
 import { hasResponseStream } from '../internals/grpc.js';
@@ -19,6 +20,10 @@ export interface HandlerCall {
   isOnlyForResult?: boolean;
   /** Set once the handler has returned. A timer that it has started still finds the call in its async context. */
   hasReturned?: boolean;
+  /** The request's boundary, unless it has none or only a latent one. */
+  scope?: RequestScope | undefined;
+  /** The decorators of the handler that have been called so far. */
+  guards?: object[];
 }
 
 const storage = sharedSlot<HandlerCall>('handler-call');

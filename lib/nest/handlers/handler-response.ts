@@ -1,7 +1,9 @@
 /** The HTTP response of a handler. */
 import { EventEmitter } from 'node:events';
 import type { ServerResponse } from 'node:http';
+import type { Writable } from 'node:stream';
 import { HttpException } from '@nestjs/common';
+import { detached } from '../../core/context/scope-storage.js';
 import { responseParameterOf, sendsOwnResponse } from '../internals/handler-metadata.js';
 import type { HandlerCall } from './handler-call.js';
 
@@ -18,6 +20,16 @@ export function rawResponseOf({ type, args }: HandlerCall): ServerResponse | und
 /** Whether nothing more can be sent. The socket knows first, and HTTP/2 has that state on its stream. */
 export function isClosed(response: ServerResponse & { readonly stream?: { destroyed: boolean } }): boolean {
   return response.destroyed || (response.stream ?? response.socket)?.destroyed === true;
+}
+
+/** Whether more can be sent. */
+export function isOpen(response: ServerResponse | undefined): response is ServerResponse {
+  return response !== undefined && !response.writableEnded && !isClosed(response);
+}
+
+/** Whether the response waits for its client to read. */
+export function isFull(response: (ServerResponse & { readonly stream?: Writable }) | undefined): boolean {
+  return (response?.stream ?? response)?.writableNeedDrain === true;
 }
 
 /**
@@ -93,10 +105,20 @@ export class HandlerResponse {
 
 const cutOffResponses = new WeakSet<ServerResponse>();
 
-/** Destroys a response on behalf of a guard, so that this is not taken for a failure of the handler. */
-export function cutOff(response: ServerResponse): void {
+/**
+ * Fails a reply that has begun, so that its client does not take it for complete. It does so on behalf of a guard,
+ * which is no failure of the handler.
+ */
+export function cutOff(response: ServerResponse, reason: Error): void {
+  if (!response.headersSent || !isOpen(response)) return;
   cutOffResponses.add(response);
-  response.destroy();
+  const { req, socket } = response;
+  detached(() => {
+    // On HTTP/1.0, a closed connection is the regular end of a body. Only plain TCP can be reset instead.
+    if (req.httpVersion === '1.0' && socket?.remotePort && !('encrypted' in socket)) socket.resetAndDestroy();
+    // Without an error, HTTP/2 sends the code NO_ERROR.
+    response.destroy('stream' in response ? reason : undefined);
+  });
 }
 
 export function isCutOff(response: ServerResponse): boolean {

@@ -25,7 +25,7 @@ interface Stage {
 
 /** Keeps the scope of one request open until its handler and all its interceptors have finished. */
 export class ScopedRequest {
-  private scope: RequestScope;
+  scope: RequestScope;
   private readonly stages: Stage[] = [];
   /** Cancellations that were postponed so that a commit finishes under its lock. */
   private readonly postponed: (() => void)[] = [];

@@ -26,6 +26,10 @@ export function isStreamedBy(
   call: HandlerCall | undefined,
   result: unknown,
 ): result is Response | AsyncIterable<unknown> {
-  if (call?.type !== 'http' || !isStreamedBody(result)) return false;
-  return sendsResultAsBody(call.method, call.prototype.constructor, call.property);
+  return call?.type === 'http' && isStreamedBody(result) && sendsResultOf(call);
+}
+
+/** Whether Nest sends the result of this call as the body of an HTTP response. */
+export function sendsResultOf({ type, method, prototype, property }: HandlerCall): boolean {
+  return type === 'http' && sendsResultAsBody(method, prototype.constructor, property);
 }

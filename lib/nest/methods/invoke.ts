@@ -63,11 +63,11 @@ async function settle(
 }
 
 /**
- * Whether the method is the running HTTP route or an unobserved one, and Nest streams its iterable. `needsReader` judges
- * a Readable, and the body of a Response is often complete already.
+ * Whether the method is the running HTTP route or an unobserved one, and Nest streams its iterable. The body of a
+ * Response is often complete already.
  */
 function isStreamedReply(result: unknown, site: string): boolean {
   if (!isStreamedBody(result)) return false;
   if (!unobservedRoutes.has(site) && !isStreamedBy(handlerCallAt(site), result)) return false;
-  return !isWebResponse(result) && !('_readableState' in result);
+  return !isWebResponse(result);
 }

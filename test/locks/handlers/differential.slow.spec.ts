@@ -3,7 +3,7 @@
 import '@nestjs/core';
 import { GRPC } from './grpc.js';
 import { describeTransports } from './suite.js';
-import { EXPRESS, FASTIFY, GATEWAY, NODE, SSE, TCP } from './transports.js';
+import { EXPRESS, FASTIFY, GATEWAY, HTTP_2, NODE, SSE, TCP } from './transports.js';
 
 declare const NEST_MAJOR: number;
 
@@ -12,4 +12,11 @@ declare const NEST_MAJOR: number;
 const grpc = GRPC.filter(({ features }) => NEST_MAJOR >= 12 || !features.includes('request stream'));
 
 // To save time, Fastify runs only on the newest Nest. Older versions have no Node adapter.
-describeTransports([EXPRESS, SSE, GATEWAY, ...TCP, ...grpc, ...(NEST_MAJOR >= 12 ? [FASTIFY, NODE] : [])]);
+describeTransports([
+  EXPRESS,
+  SSE,
+  GATEWAY,
+  ...TCP,
+  ...grpc,
+  ...(NEST_MAJOR >= 12 ? [FASTIFY, NODE, HTTP_2] : []),
+]);

@@ -1,6 +1,7 @@
 /** HTTP, gateways and microservices. Each client is the one that users of the transport have. */
 import { once } from 'node:events';
 import { request, type ServerResponse } from 'node:http';
+import { constants, type Http2ServerResponse } from 'node:http2';
 import {
   Body,
   Controller,
@@ -24,7 +25,7 @@ import { MessageBody, SubscribeMessage, WebSocketGateway } from '@nestjs/websock
 import { endWith, lastValueFrom, materialize, toArray } from 'rxjs';
 import { WebSocket } from 'ws';
 import { Gate } from '../../support/gate.js';
-import { adapterOf, IS_NEWEST_NEST, type Platform } from '../../support/apps/platforms.js';
+import { adapterOf, IS_NEWEST_NEST, requestOnHttp2, type Platform } from '../../support/apps/platforms.js';
 import { freePort } from '../../support/network/ports.js';
 import { INPUT, type Call, type Feature, type Server, type Transport } from './transport.js';
 
@@ -64,10 +65,25 @@ function httpCall(url: string, method: string): Call {
   return { outcome: outcome.opened, begun: begun.opened, leave: () => sent.destroy() };
 }
 
-async function serveHttp(app: INestApplication, method = 'POST'): Promise<Server> {
+function http2Call(url: string, method: string): Call {
+  const sent = requestOnHttp2(url, { ':method': method, 'content-type': 'application/json' });
+  const [begun, outcome] = [new Gate(), new Gate<unknown>()];
+  let headers: object | undefined;
+  let body = '';
+  sent.on('response', ({ date: _date, ...stable }) => (headers = stable));
+  sent.on('data', (chunk) => {
+    body += String(chunk);
+    begun.open();
+  });
+  sent.on('close', () => outcome.open(headers ? { headers, body, code: sent.rstCode } : 'no response'));
+  sent.on('error', () => undefined).end(JSON.stringify(INPUT));
+  return { outcome: outcome.opened, begun: begun.opened, leave: () => sent.close(constants.NGHTTP2_CANCEL) };
+}
+
+async function serveHttp(app: INestApplication, method = 'POST', call = httpCall): Promise<Server> {
   await app.listen(0, '127.0.0.1');
   const url = await app.getUrl();
-  return { call: (route) => httpCall(`${url}/${route}`, method), close: () => app.close() };
+  return { call: (route) => call(`${url}/${route}`, method), close: () => app.close() };
 }
 
 export const EXPRESS: Transport = {
@@ -90,6 +106,14 @@ const httpOn = (name: Platform): Transport => ({
 
 export const FASTIFY = httpOn('Fastify');
 export const NODE = httpOn('Node');
+
+export const HTTP_2: Transport = {
+  ...FASTIFY,
+  name: 'HTTP/2',
+  start: async (module) =>
+    serveHttp(module.createNestApplication(await adapterOf('HTTP/2'), OPTIONS), 'POST', http2Call),
+  hasLeft: ([, reply]: [unknown, { raw: Http2ServerResponse }]) => reply.raw.stream.destroyed,
+};
 
 export const SSE: Transport = {
   ...EXPRESS,

@@ -1,22 +1,12 @@
 /** From 12.4 on, Nest streams a `Response`, a generator or another async iterable that an HTTP route returns. */
-import { once } from 'node:events';
-import { get, type IncomingMessage, type ServerResponse } from 'node:http';
+import { get, type ServerResponse } from 'node:http';
 import { PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { finished } from 'node:stream/promises';
 import { describe, expect, test } from '@jest/globals';
-import {
-  Controller,
-  Get,
-  Injectable,
-  Redirect,
-  UseInterceptors,
-  type ExecutionContext,
-  type NestInterceptor,
-} from '@nestjs/common';
+import { Controller, Get, Injectable, Redirect, UseInterceptors } from '@nestjs/common';
 import { ExternalContextCreator } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
-import { Test } from '@nestjs/testing';
 import {
   currentLease,
   LeaderOnly,
@@ -26,108 +16,35 @@ import {
   LockModule,
   LockService,
   memory,
-  MemoryServer,
   OncePerKey,
-  OncePerKeyInterceptor,
   OncePerTick,
-  type LockedOptions,
   type LockModuleOptions,
 } from 'nestjs-interlock';
-import { ManualClock } from 'nestjs-interlock/testing';
 import { map, mergeMap, of } from 'rxjs';
 import { turns } from '../../support/apps/guarded-app.js';
-import { closeLater, serve } from '../../support/apps/http-app.js';
+import { serve } from '../../support/apps/http-app.js';
 import { recordLog } from '../../support/apps/log-recorder.js';
-import { adapterOf, IS_NEWEST_NEST, PLATFORMS, type Platform } from '../../support/apps/platforms.js';
+import { IS_NEWEST_NEST, PLATFORMS } from '../../support/apps/platforms.js';
 import { Gate, until } from '../../support/gate.js';
+import {
+  Cursor,
+  envelope,
+  finishedWork,
+  intercepted,
+  locked,
+  lockInterceptor,
+  ONCE,
+  onceInterceptor,
+  onClose,
+  rawOf,
+  responseOf,
+  RESULTS,
+  start,
+  TTL_MS,
+  Work,
+} from './streaming-app.js';
 
 const log = recordLog();
-const TTL_MS = 10_000;
-const ONCE = { within: '1h', onDuplicate: () => 'duplicate' } as const;
-
-/** Produces two chunks; the second follows when the gate opens. */
-class Work {
-  readonly gate = new Gate();
-  /** The key of the current lease at each step. */
-  readonly keys: unknown[] = [];
-  isClosed = false;
-
-  /** @param isEndless whether large chunks follow for as long as they are read */
-  constructor(private readonly isEndless = false) {}
-
-  async *chunks(): AsyncGenerator<Buffer> {
-    try {
-      this.keys.push(currentLease()?.key);
-      yield Buffer.from('one, ');
-      if (this.isEndless) for (;;) yield Buffer.alloc(1 << 20);
-      await this.gate.opened;
-      this.keys.push(currentLease()?.key);
-      yield Buffer.from('two');
-    } finally {
-      this.isClosed = true;
-    }
-  }
-}
-
-/** Has private state, and a `next` that is not that of an iterator, like a cursor of MongoDB. */
-class Cursor {
-  readonly #chunks: AsyncGenerator<Buffer>;
-
-  constructor(work: Work) {
-    this.#chunks = work.chunks();
-  }
-
-  async next(): Promise<{ done: true; content: Buffer | undefined }> {
-    return { done: true, content: (await this.#chunks.next()).value as Buffer | undefined };
-  }
-
-  async *[Symbol.asyncIterator](): AsyncGenerator<Buffer> {
-    try {
-      for (let row = await this.next(); row.content; row = await this.next()) yield row.content;
-    } finally {
-      await this.#chunks.return(undefined);
-    }
-  }
-}
-
-function responseOf(work: Work): Response {
-  const chunks = work.chunks();
-  const body = new ReadableStream(
-    {
-      async pull(stream) {
-        const step = await chunks.next();
-        if (step.done) stream.close();
-        else stream.enqueue(step.value);
-      },
-      cancel: async () => void (await chunks.return(undefined)),
-    },
-    { highWaterMark: 0 },
-  );
-  return new Response(body);
-}
-
-const RESULTS = [
-  { result: 'a Response', create: responseOf },
-  { result: 'a generator', create: (work: Work) => work.chunks() },
-  { result: 'a cursor', create: (work: Work) => new Cursor(work) },
-];
-
-const intercepted = (interceptor: NestInterceptor['intercept']) =>
-  UseInterceptors({ intercept: interceptor });
-const envelope = intercepted((_, next) => next.handle().pipe(map((data: unknown) => ({ data }))));
-function rawOf(context: ExecutionContext): ServerResponse {
-  const reply = context.switchToHttp().getResponse<ServerResponse & { raw?: ServerResponse }>();
-  return reply.raw ?? reply;
-}
-/** Opens the gate when the response closes. */
-const onClose = (closed: Gate) =>
-  intercepted((context, next) => {
-    rawOf(context).on('close', () => closed.open());
-    return next.handle();
-  });
-const locked = (options?: LockedOptions) => Locked('k', options);
-const lockInterceptor = (options?: LockedOptions) => UseInterceptors(LockInterceptor.on('k', options));
-const onceInterceptor = () => UseInterceptors(OncePerKeyInterceptor.on('k', ONCE));
 
 interface Guard {
   readonly name: string;
@@ -147,41 +64,6 @@ const GUARDS: readonly Guard[] = [
   { name: 'LockInterceptor around an envelope', decorators: () => [lockInterceptor(), envelope] },
   { name: '@Locked inside OncePerKeyInterceptor', decorators: () => [locked(), onceInterceptor()] },
 ];
-
-async function start(
-  run: () => unknown,
-  decorators: readonly MethodDecorator[],
-  options: LockModuleOptions = {},
-  platform: Platform = 'Express',
-) {
-  @Controller()
-  class Chat {
-    declare answer: () => unknown;
-  }
-  const descriptor = { value: run, writable: true, configurable: true };
-  Object.defineProperty(Chat.prototype, 'answer', descriptor);
-  for (const decorate of [...decorators, Get()]) decorate(Chat.prototype, 'answer', descriptor);
-  Object.defineProperty(Chat.prototype, 'answer', descriptor);
-  const clock = new ManualClock();
-  const backend = memory({ server: new MemoryServer({ clock }) });
-  const imports = [LockModule.forRoot({ backend, clock, ttl: TTL_MS, ...options })];
-  const module = await Test.createTestingModule({ imports, controllers: [Chat] }).compile();
-  const settings = { logger: false, forceCloseConnections: true } as const;
-  const app = closeLater(module.createNestApplication(await adapterOf(platform), settings));
-  await app.listen(0, '127.0.0.1');
-  const url = await app.getUrl();
-  const locks = app.get(LockService);
-  return {
-    clock,
-    locks,
-    url,
-    chat: app.get(Chat),
-    isFree: () => locks.gauges.held === 0,
-    onceState: async () => (await locks.inspectOnce('k'))?.state ?? 'free',
-    /** The response is paused until the test reads it. */
-    request: async () => ((await once(get(url, { agent: false }), 'response')) as [IncomingMessage])[0],
-  };
-}
 
 // These tests come first, because the hook lasts for the process once an application has installed it.
 describe('with requestScope: false', () => {
@@ -847,10 +729,4 @@ if (IS_NEWEST_NEST) {
       expect(await warningsOf(() => new Cursor(finishedWork()), true)).toEqual([]);
     });
   });
-}
-
-function finishedWork(): Work {
-  const work = new Work();
-  work.gate.open();
-  return work;
 }

@@ -1,0 +1,52 @@
+import { errorMonitor } from 'node:events';
+import { Socket } from 'node:net';
+import { finished, type Readable } from 'node:stream';
+import type { HandlerCall } from '../handlers/handler-call.js';
+import { cutOff, isFull, isOpen, rawResponseOf } from '../handlers/handler-response.js';
+import { bindProducer, responsesFedBy } from '../internals/node-stream.js';
+import { endByError, Producer, type ProducerState } from './producer.js';
+
+/** A stream of Node.js, or of a package that imitates them, such as Minipass or streamx. */
+export class NodeProducer extends Producer<Readable> {
+  /** An imitation does not show its reader or its buffer, so its response stands in for them. */
+  private readonly isImitation = !('readableFlowing' in this.stream);
+  private buffered = 0;
+
+  get state(): ProducerState {
+    const { stream, response } = this;
+    if (stream.destroyed) return stream.closed === false ? 'working' : 'unread';
+    if (this.isImitation && isOpen(response) && response.headersSent)
+      return isFull(response) ? 'stalled' : 'working';
+    // A socket that is written to has turned out to be a connection.
+    if (!response && stream instanceof Socket && stream.bytesWritten > 0) return 'unread';
+    if (stream.readableFlowing) return 'working';
+    if (stream.listenerCount('data') + stream.listenerCount('readable') === 0) return 'unread';
+    return stream.readableLength > 0 ? 'stalled' : 'working';
+  }
+
+  override get progress(): number {
+    if (this.stream.readableLength < this.buffered) this.steps++;
+    this.buffered = this.stream.readableLength;
+    return this.steps;
+  }
+
+  override sendTo(call: HandlerCall): void {
+    if (this.isImitation && !this.response) rawResponseOf(call)?.on('drain', () => this.steps++);
+    super.sendTo(call);
+  }
+
+  protected observe(): void {
+    bindProducer(this.stream, (step) => this.run(step));
+    // Some streams, such as those of sharp and tar, emit an error and then end regularly or never.
+    this.stream.once(errorMonitor, (error) => (this.failure ??= { error, end: endByError(error) }));
+    // `error: false` leaves unhandled errors unhandled.
+    finished(this.stream, { error: false, writable: false }, (error) =>
+      this.end(error ? endByError(error) : 'complete', error),
+    );
+  }
+
+  protected close(reason: Error): void {
+    for (const response of responsesFedBy(this.stream)) cutOff(response, reason);
+    this.stream.once('error', () => undefined).destroy?.(reason);
+  }
+}

@@ -1,0 +1,106 @@
+import { AsyncResource } from 'node:async_hooks';
+import type { ServerResponse } from 'node:http';
+import { queueMicrotask } from '../../common/async/native-scheduling.js';
+import type { HandlerCall } from '../handlers/handler-call.js';
+import { cutOff, rawResponseOf } from '../handlers/handler-response.js';
+
+/** `left`: the reader has stopped before the end. */
+export type StreamEnd = 'complete' | 'left' | 'failed';
+export type OnStreamEnd = (end: StreamEnd, error?: unknown) => void;
+/** `stalled`: it waits for its reader. `working`: it waits for its own source, or runs a step or its cleanup. */
+export type ProducerState = 'unread' | 'stalled' | 'working';
+/** Runs a step of a producer in an async context. */
+export type Enter = (step: () => unknown) => unknown;
+
+/** By stream. All guards of a stream, and its boundary, share one producer. */
+export const producers = new WeakMap<object, Producer>();
+
+/** Tells the errors with which Node.js closes a stream whose reader has stopped from real failures. */
+export function endByError(error: unknown): StreamEnd {
+  const { code } = Object(error) as NodeJS.ErrnoException;
+  return code === 'ERR_STREAM_PREMATURE_CLOSE' || code === 'ABORT_ERR' ? 'left' : 'failed';
+}
+
+/** The code that fills a stream. It decides when the work ends, and whether it has succeeded. */
+export abstract class Producer<Stream extends object = object> {
+  /** The response that sends the stream. It shows only whether a reader is coming, has stalled or has left. */
+  response: ServerResponse | undefined;
+  enterBoundary: Enter | undefined;
+  /** Set once a guard has failed it, or it has emitted an error. This overrides the way in which it ends. */
+  failure: { readonly error: unknown; readonly end: StreamEnd } | undefined;
+  protected steps = 0;
+  private enterLock: Enter | undefined;
+  private readonly listeners = new Set<OnStreamEnd>();
+  private isObserved = false;
+  private hasEnded = false;
+
+  abstract readonly state: ProducerState;
+
+  constructor(readonly stream: Stream) {}
+
+  /** Changes whenever the reader advances. */
+  get progress(): number {
+    return this.steps;
+  }
+
+  /** An iterable may serve several requests, so one that nothing follows takes the newest response. */
+  sendTo(call: HandlerCall): void {
+    if (!this.response || !this.isObserved) this.response = rawResponseOf(call);
+  }
+
+  /** Makes its steps run under the current lock, unless an inner guard has already bound them. */
+  bindToLock(): void {
+    this.enterLock ??= this.captureContext();
+  }
+
+  /** Calls the listener when the producer has closed, and returns a function that ends the observation. */
+  follow(onEnd: OnStreamEnd): () => void {
+    this.listeners.add(onEnd);
+    if (this.hasEnded) queueMicrotask(() => this.end('complete'));
+    if (!this.isObserved) this.observe();
+    this.isObserved = true;
+    return () => {
+      // A failed producer stays as it is, so that a later reader or guard gets the error and not a regular end.
+      if (this.listeners.delete(onEnd) && this.listeners.size === 0 && !this.failure) this.detach();
+    };
+  }
+
+  /** Fails the stream for its reader without causing an unhandled error, and closes the producer. */
+  fail(error: Error, end: StreamEnd): void {
+    this.failure = { error, end };
+    this.steps++;
+    // Nest 10 would end the response regularly, and Nest 12 notices a failure only at its next read.
+    if (this.state !== 'unread' && this.response) cutOff(this.response, error);
+    this.close(error);
+  }
+
+  protected abstract observe(): void;
+  protected abstract close(reason: Error): void;
+
+  protected detach(): void {
+    if (producers.get(this.stream) === this) producers.delete(this.stream);
+  }
+
+  protected end(end: StreamEnd, error?: unknown): void {
+    this.hasEnded = true;
+    for (const onEnd of this.listeners) onEnd(end, error);
+  }
+
+  protected run(step: () => unknown): unknown {
+    const { enterLock, enterBoundary } = this;
+    const inBoundary = enterBoundary ? () => enterBoundary(step) : step;
+    this.steps++;
+    return enterLock ? enterLock(inBoundary) : inBoundary();
+  }
+
+  /** A stream is read from I/O callbacks, so each step continues in the async context that the one before has left. */
+  protected captureContext(): Enter {
+    let context = new AsyncResource('nestjs-interlock.producer');
+    return (step) =>
+      context.runInAsyncScope(() => {
+        const result = step();
+        context = new AsyncResource('nestjs-interlock.producer');
+        return result;
+      });
+  }
+}

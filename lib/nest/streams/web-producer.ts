@@ -1,0 +1,34 @@
+import { finished, type Readable } from 'node:stream';
+import { abortWebStream, awaitsReader, bindWebSource } from '../internals/node-stream.js';
+import { endByError, Producer, type ProducerState } from './producer.js';
+
+/** A `ReadableStream`. It closes or fails at once, but its source may take longer to stop. */
+export class WebProducer extends Producer<ReadableStream> {
+  private isClosing = false;
+
+  get state(): ProducerState {
+    if (this.isClosing) return 'working';
+    if (!this.stream.locked) return 'unread';
+    return awaitsReader(this.stream) ? 'stalled' : 'working';
+  }
+
+  protected observe(): void {
+    const run = (step: () => unknown): unknown => this.run(step);
+    bindWebSource(this.stream, run, (cancel) => this.endAfter(run(cancel)));
+    // Node accepts web streams, although its types do not.
+    finished(this.stream as object as Readable, (error) => {
+      if (!this.isClosing) this.end(error ? endByError(error) : 'complete', error);
+    });
+  }
+
+  protected close(reason: Error): void {
+    void this.endAfter(abortWebStream(this.stream, reason));
+  }
+
+  private endAfter<T>(cleanup: T): T {
+    this.isClosing = true;
+    const end = (): void => this.end('complete');
+    Promise.resolve(cleanup).then(end, end);
+    return cleanup;
+  }
+}

@@ -1,0 +1,211 @@
+/** The producer of a streamed reply has a boundary of its own, and the stores that it has in plain Nest. */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { PassThrough, Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import { describe, expect, test } from '@jest/globals';
+import { StreamableFile } from '@nestjs/common';
+import { mergeMap } from 'rxjs';
+import { turns } from '../../support/apps/guarded-app.js';
+import { recordLog } from '../../support/apps/log-recorder.js';
+import { ManualCounter, type Session } from '../../support/apps/manual-counter.js';
+import { IS_NEWEST_NEST } from '../../support/apps/platforms.js';
+import { Gate, until } from '../../support/gate.js';
+import { intercepted, locked, lockInterceptor, start } from './streaming-app.js';
+
+const log = recordLog();
+
+type App = Awaited<ReturnType<typeof start>>;
+type Chunks = AsyncGenerator<Buffer>;
+
+const passThrough = intercepted((_, next) => next.handle());
+const GUARDS = [
+  { name: 'no lock', decorators: () => [] },
+  { name: 'an interceptor and no lock', decorators: () => [passThrough] },
+  { name: '@Locked', decorators: () => [locked()] },
+  { name: 'LockInterceptor', decorators: () => [lockInterceptor()] },
+];
+
+const FILE = {
+  result: 'a file',
+  wrap: (chunks: Chunks): unknown => new StreamableFile(Readable.from(chunks)),
+};
+const BODIES = [
+  { result: 'a generator', wrap: (chunks: Chunks) => chunks },
+  { result: 'a Response', wrap: (chunks: Chunks) => new Response(chunks as never) },
+];
+
+describe.each(IS_NEWEST_NEST ? [FILE, ...BODIES] : [FILE])('$result', ({ wrap }) => {
+  describe.each(GUARDS)('of a route with $name', ({ decorators }) => {
+    test.each(['at once', 'after an await', 'in the handler'])(
+      'keeps each lock until it commits a transaction that has begun %s',
+      async (when) => {
+        const [written, commit] = [new Gate(), new Gate()];
+        async function* progress(begun: Session | undefined): Chunks {
+          if (when === 'after an await') await turns();
+          const session = begun ?? counter.begin();
+          await app.locks.using('first', { wait: 0 }, () => session.transaction.noteStatement());
+          yield Buffer.from('one, ');
+          await app.locks.using('first', { wait: 0 }, () => session.transaction.noteStatement());
+          await counter.add(session);
+          await app.locks.using('without a statement', () => undefined);
+          written.open();
+          yield Buffer.from('two');
+          await commit.opened;
+          await counter.commit(session);
+        }
+        async function beginAndLock(): Promise<Session> {
+          await turns();
+          const session = counter.begin();
+          return app.locks.using('first', () => session);
+        }
+        const run = async () => wrap(progress(when === 'in the handler' ? await beginAndLock() : undefined));
+        const app: App = await start(run, decorators(), { requestScope: true }, 'Express', [ManualCounter]);
+        const counter = app.app.get(ManualCounter);
+        const content = text(await app.download());
+        await written.opened;
+        const added = counter.add();
+        await app.clock.advance(5_000);
+        const held = await Promise.all(
+          ['first', 'counter', 'without a statement'].map((key) => app.locks.inspect(key)),
+        );
+        commit.open();
+        await Promise.all([content, added]);
+        expect([held.map(Boolean), counter.value, log.warn]).toEqual([[true, true, true], 2, []]);
+        await until(app.isFree);
+      },
+    );
+
+    test.each(['ends', 'loses its client'])(
+      "keeps its lock with holdUntil: 'request' until it %s",
+      async (how) => {
+        const step = new Gate();
+        async function* rows(): Chunks {
+          await app.locks.using('row', { holdUntil: 'request' }, () => undefined);
+          yield Buffer.from('one, ');
+          await step.opened;
+          yield Buffer.from('two');
+        }
+        const app: App = await start(() => wrap(rows()), decorators(), { requestScope: true });
+        const body = (await app.download()).resume();
+        if (how === 'loses its client') body.destroy();
+        await turns();
+        expect(await app.locks.inspect('row')).not.toBeNull();
+        step.open();
+        await until(app.isFree);
+      },
+    );
+  });
+
+  test.each([locked, lockInterceptor])(
+    'keeps a store that it has entered before its first yield',
+    async (guard) => {
+      const tenants = new AsyncLocalStorage<string>();
+      async function* rows(): Chunks {
+        tenants.enterWith('acme');
+        for (const _ of [1, 2, 3]) yield Buffer.from(`${await turns().then(() => tenants.getStore())} `);
+      }
+      const sentWith = async (decorator: MethodDecorator[]) =>
+        text(await (await start(() => wrap(rows()), decorator)).download());
+      const plain = await sentWith(guard === locked ? [] : [passThrough]);
+      const guarded = await sentWith([guard()]);
+      // Nest itself loses the store in some cases, in which the lock may still keep it.
+      expect([plain, 'acme acme acme ']).toContain(guarded);
+      if (guard === locked) expect(guarded).toBe('acme acme acme ');
+    },
+  );
+});
+
+test("an interceptor that reads a generator keeps its locks with holdUntil: 'request' until the request ends", async () => {
+  async function* rows(): Chunks {
+    yield app.locks.using('row', { holdUntil: 'request' }, () => Buffer.from('row'));
+  }
+  const collect = async (chunks: Readable): Promise<string> => {
+    const content = await text(chunks);
+    await turns();
+    return `${content}: ${app.isFree() ? 'free' : 'held'}`;
+  };
+  const transaction = intercepted((_, next) => next.handle().pipe(mergeMap(collect)));
+  const app: App = await start(rows, [transaction], { requestScope: true });
+  expect([await text(await app.download()), app.isFree()]).toEqual(['row: held', true]);
+});
+
+test.each([
+  { how: 'a Transform', pipe: (chunks: Chunks) => Readable.from(chunks).pipe(new PassThrough()) },
+  {
+    how: 'a TransformStream',
+    pipe: (chunks: Chunks) =>
+      Readable.fromWeb(ReadableStream.from(chunks).pipeThrough(new TransformStream()) as never),
+  },
+])('a generator that its handler has piped through $how keeps its transaction', async ({ pipe }) => {
+  const [written, commit] = [new Gate(), new Gate()];
+  async function* progress(): Chunks {
+    await turns();
+    const session = counter.begin();
+    await counter.add(session);
+    yield Buffer.from('one, ');
+    await app.locks.using('second', () => session.transaction.noteStatement());
+    written.open();
+    await commit.opened;
+    await counter.commit(session);
+  }
+  const app: App = await start(
+    () => new StreamableFile(pipe(progress())),
+    [],
+    { requestScope: true },
+    'Express',
+    [ManualCounter],
+  );
+  const counter = app.app.get(ManualCounter);
+  const content = text(await app.download());
+  await written.opened;
+  const held = await app.locks.inspect('second');
+  commit.open();
+  await content;
+  expect([held !== null, counter.value, log.warn]).toEqual([true, 1, []]);
+});
+
+test('a branch of one step waits for the lock of a transaction in another branch', async () => {
+  async function* progress(): Chunks {
+    yield Buffer.from('one, ');
+    await turns();
+    await Promise.all([turns().then(() => counter.atOnce()), counter.plain()]);
+  }
+  const app: App = await start(() => FILE.wrap(progress()), [], { requestScope: true }, 'Express', [
+    ManualCounter,
+  ]);
+  const counter = app.app.get(ManualCounter);
+  await text(await app.download());
+  expect([counter.value, log.warn]).toEqual([2, []]);
+});
+
+test('a branch of work that only reports to the stream waits for such a lock too', async () => {
+  const report = new PassThrough();
+  async function work(): Promise<void> {
+    await turns();
+    const reported = async (): Promise<void> => {
+      await turns();
+      const session = counter.begin();
+      await counter.add(session);
+      report.write('one, ');
+      await turns();
+      await counter.commit(session);
+    };
+    await Promise.all([
+      reported(),
+      until(() => !app.isFree())
+        .then(() => turns())
+        .then(() => counter.add()),
+    ]);
+    report.end();
+  }
+  const app: App = await start(
+    () => (void work(), new StreamableFile(report)),
+    [],
+    { requestScope: true },
+    'Express',
+    [ManualCounter],
+  );
+  const counter = app.app.get(ManualCounter);
+  await text(await app.download());
+  expect([counter.value, log.warn]).toEqual([2, []]);
+});
