@@ -66,7 +66,9 @@ export class Caller {
         (one) => !one.isListener || !outermost || outermost.requests.includes(one),
       );
       for (const scope of usable) scope.activate();
-      this.request = usable.find(({ isOpen }) => isOpen);
+      this.request = usable.find(
+        ({ isOpen, isStream }) => isOpen && !(isStream && this.transactions.length > 0),
+      );
     }
 
     // A transaction has one boundary for each group of callers. Its own code shares the locks of `all`

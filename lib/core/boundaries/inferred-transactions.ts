@@ -25,12 +25,9 @@ export class InferredTransactions {
   readonly candidates: readonly ManualTransaction[];
   /** For a listener or other detached work, the transactions of the request that started the work. */
   readonly inherited: readonly ManualTransaction[];
-  /** The candidates that the caller, a streamed generator, may have had in its async context before a `yield`. */
-  private readonly resumed: readonly ManualTransaction[];
 
   constructor(requests: readonly RequestScope[], context: CallerContext | undefined) {
     this.candidates = manualTransactionsIn(requests).filter((one) => one.mayCoverCaller());
-    this.resumed = this.candidates.filter((one) => one.isResumedByCaller());
     this.inherited = manualTransactionsIn(context?.detachedFrom ?? []).filter(
       (one) => !one.isDecidedByContext(),
     );
@@ -50,8 +47,6 @@ export class InferredTransactions {
       ...open(this.candidates).map((one) => one.boundaries.assumed),
       // A confirmed lock protects writes of one transaction, so a caller that may be in another waits for the lock.
       ...unambiguous.map((one) => one.boundaries.confirmed),
-      // A generator must not wait for the locks that it has acquired before its `yield`.
-      ...unambiguous.filter((one) => this.resumed.includes(one)).map((one) => one.boundaries.direct),
       // The locks of a transaction's listeners are shared only once a statement has proved that a helper began it.
       ...provenHelpers.map((one) => one.boundaries.detached),
     ];
@@ -61,7 +56,6 @@ export class InferredTransactions {
   get possibleBoundaries(): AnyBoundary[] {
     return [
       ...open(this.candidates).flatMap((one) => one.boundaries.indirect),
-      ...open(this.resumed).map((one) => one.boundaries.direct),
       ...open(this.inherited).map((one) => one.boundaries.detached),
     ];
   }
@@ -94,7 +88,7 @@ export class InferredTransactions {
     const used = this.candidates.filter(isUsed);
     const assumed = this.candidates.filter(
       (one) =>
-        (!one.hasDirectCaller || this.resumed.includes(one)) &&
+        (!one.hasDirectCaller || one.hasEscaped) &&
         !used.some(({ connection }) => connection === one.connection),
     );
     return [

@@ -14,7 +14,7 @@ import { scopesOfAwaiting } from '../context/emitter.js';
 import { CallSite } from './call-site.js';
 import { callerContext, stillOpen } from './caller-context.js';
 import { isInContext, isSuspended, reportStatement } from './escaped-client.js';
-import { enclosingRequestScopes, findRunningScope, type RequestScope } from './request-scope.js';
+import { enclosingRequestScopes, type RequestScope } from './request-scope.js';
 import { TransactionBoundaries } from './transaction-boundaries.js';
 import type { Transaction } from './transaction.js';
 
@@ -32,8 +32,6 @@ export class ManualTransaction {
   hasDirectCaller = false;
   /** Whether a statement came from outside the transaction's async context, which proves that a helper is involved. */
   hasEscaped = false;
-  /** Whether it has stayed open between two steps of a streamed reply. */
-  spansSteps = false;
   /** The number of statements so far. */
   statements = 0;
   /** Called when the transaction ends or gets a direct caller. Either can settle which transaction a waiting call is in. */
@@ -145,14 +143,6 @@ export class ManualTransaction {
   }
 
   /**
-   * Whether the running code is a later step of the stream that has this transaction. A generator resumes in the async
-   * context of its reader, which lacks the transaction.
-   */
-  isResumedByCaller(): boolean {
-    return this.spansSteps && findRunningScope() === this.scope;
-  }
-
-  /**
    * Defers a warning until the handler commits the transaction from outside the transaction's async context. Such a
    * commit proves that a helper returned the transaction to that handler. Only the handler's first warning is kept.
    *
@@ -174,10 +164,7 @@ export class ManualTransaction {
 
   /** Call when the handler ends before the transaction. Without a running successor, it then belongs to no handler. */
   outliveScope(successor?: RequestScope): void {
-    if (successor?.acceptsTransactions) {
-      this.spansSteps = true;
-      return this.join(successor);
-    }
+    if (successor?.acceptsTransactions) return this.join(successor);
     this.hasOutlivedScope = true;
     unscoped.add(this);
     this.outlivedListener?.();
@@ -203,7 +190,7 @@ export class ManualTransaction {
 /** The open manual transactions of these handlers, newest first, without those of other loaded copies of the package. */
 export function manualTransactionsIn(scopes: readonly RequestScope[]): ManualTransaction[] {
   return scopes
-    .flatMap(({ manualTransactions = [] }) => [...manualTransactions].reverse())
+    .flatMap(({ ofTransactions: { manualTransactions = [] } }) => [...manualTransactions].reverse())
     .filter((one) => one instanceof ManualTransaction);
 }
 
@@ -229,7 +216,7 @@ export function adoptManualTransactions(findClients: () => ReadonlySet<unknown>)
 
 /** The innermost request, job or handler around the caller. */
 export function currentHandler(): RequestScope | undefined {
-  return enclosingRequestScopes().find(({ acceptsTransactions }) => acceptsTransactions);
+  return enclosingRequestScopes().find((scope) => scope.ofTransactions.acceptsTransactions)?.ofTransactions;
 }
 
 /** Whether the process uses a library with manual transactions. Handlers are not observed otherwise. */

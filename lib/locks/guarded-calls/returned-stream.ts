@@ -30,8 +30,10 @@ export function awaitStreamRead(
   const isUnobserved = unobservedRoutes.has(call.site);
   if (!producer) return route || isUnobserved ? warnIfStreamed(result, running) : undefined;
   if (route && !call.isRepeated && sendsResultOf(route)) producer.sendTo(route);
+  const { stream } = producer;
   const isWork = producer.response || result instanceof StreamableFile || isUnobserved;
-  const isUndecided = !isWork && mayBeConnection(producer.stream);
+  // A duplex stream may be a connection, which outlives the work that has opened it. The next turn shows its use.
+  const isUndecided = !isWork && Reflect.get(stream, 'writable') === true && !('_transform' in stream);
   // Nothing has been sent yet, so the call can still throw, as it does for an ordinary result.
   if ((isUndecided || isWebResponse(result)) && call.options.onLost === 'throw' && lossOf(lease)) return;
   const isBody = isWebResponse(result) || producer instanceof IterableProducer;
@@ -46,18 +48,14 @@ export function awaitStreamRead(
       new StreamWatcher(producer, running, isBody, () => resolve(announce(released))).start();
     });
   if (!isUndecided) return watch();
-  const isSent = nextTurn().then(() => producer.response !== undefined);
-  announce(isSent.then((sent) => sent || released));
-  return isSent.then((sent) => (sent ? watch() : undefined));
+  const isKept = nextTurn().then(() => producer.response !== undefined || isChildOutput(stream));
+  announce(isKept.then((kept) => kept || released));
+  return isKept.then((kept) => (kept ? watch() : undefined));
 }
 
-/**
- * A connection outlives the work that has opened it, so a duplex stream counts as work only if a route returns it at
- * once. The exceptions are a transform, and the output of a child process: a socket without an address or a write.
- */
-function mayBeConnection(stream: object): boolean {
-  const isOutput = stream instanceof Socket && !stream.pending && !stream.remotePort && !stream.bytesWritten;
-  return !isOutput && Reflect.get(stream, 'writable') === true && !('_transform' in stream);
+/** A socket without an address or a write. A connection to a socket file looks the same until it is used. */
+function isChildOutput(stream: object): boolean {
+  return stream instanceof Socket && !stream.pending && !stream.remotePort && !stream.bytesWritten;
 }
 
 /** Warns if Nest streams a result that no guard can follow. A Response does not show whether its body is complete. */

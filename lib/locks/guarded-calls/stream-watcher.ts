@@ -1,10 +1,11 @@
 import { AsyncResource } from 'node:async_hooks';
+import { Socket } from 'node:net';
 import { forgetAbort, onceAborted } from '../../common/async/abort.js';
 import { LockError, quote } from '../../common/errors/errors.js';
 import type { Timer } from '../../common/time/clock.js';
 import type { Lease } from '../../core/lease/lease.interface.js';
 import { guardSignalOf, HeldLease, internalSignalOf } from '../../core/lease/lease.js';
-import { isClosed, isOpen } from '../../nest/handlers/handler-response.js';
+import { hasClientLeft, isOpen } from '../../nest/handlers/handler-response.js';
 import { hasProducedAll } from '../../nest/internals/node-stream.js';
 import { isGenerator, IterableProducer } from '../../nest/streams/iterable-producer.js';
 import type { Producer, StreamEnd } from '../../nest/streams/producer.js';
@@ -43,8 +44,7 @@ export class StreamWatcher {
     const { lease } = this.running;
     // A producer may see an abort through the signal of another lease, and then end early without an error.
     if (!this.isBody) internalSignalOf(lease);
-    this.producer.bindToLock();
-    this.unfollow = this.producer.follow((end, error) => this.end(end, error));
+    this.unfollow = this.producer.follow('guard', (end, error) => this.end(end, error));
     this.watch();
     onceAborted(guardSignalOf(lease), this.onAbort);
     // That signal cannot report a loss once something else has aborted it.
@@ -52,15 +52,12 @@ export class StreamWatcher {
     if (lossOf(lease)) this.onAbort();
   }
 
-  private get hasClientLeft(): boolean {
-    const { response } = this.producer;
-    return response !== undefined && isClosed(response) && !response.writableEnded;
-  }
-
   private watch(): void {
     const check = (): void => {
-      const { state, response, failure } = this.producer;
-      if (state === 'unread' && (failure || !isOpen(response))) return this.end('left');
+      const { state, response, failure, stream } = this.producer;
+      // A child process or a connection goes on without a reader, so the call's work is done.
+      const end = stream instanceof Socket && !response ? 'complete' : 'left';
+      if (state === 'unread' && (failure || !isOpen(response))) return this.end(end);
       this.watch();
       this.checkProgress();
     };
@@ -92,7 +89,7 @@ export class StreamWatcher {
     // Until the reply begins, an unread stream waits for the interceptors, not for its client.
     const awaitsReader = state === 'stalled' || (state === 'unread' && response?.headersSent === true);
     const nowMs = context.clock.now();
-    if (!(awaitsReader || this.hasClientLeft) || progress !== this.progress) this.progressMs = nowMs;
+    if (!(awaitsReader || hasClientLeft(response)) || progress !== this.progress) this.progressMs = nowMs;
     this.progress = progress;
     const idleMs = Math.round(nowMs - this.progressMs);
     const isOverdue = idleMs >= Math.max(UNREAD_MS, ttlOf(lease));
@@ -103,20 +100,21 @@ export class StreamWatcher {
     // After a loss, closing the stream would release nothing.
     if (this.isLost) return;
     const { aborted } = guardSignalOf(lease);
-    if (!awaitsReader) return isOverdue && !aborted ? this.signalProducer(idleMs) : undefined;
-    if (aborted) return producer.fail(this.readAbortReason(), 'failed');
-    if (!isOverdue || call.atMostMs !== undefined) return;
+    if (aborted && awaitsReader) return producer.fail(this.readAbortReason(), 'failed');
+    if (aborted || !isOverdue || call.atMostMs !== undefined) return;
+    if (!awaitsReader) return this.held && this.signalProducer(this.held, idleMs);
     const message = `The stream returned by ${call.site} has not been read for ${idleMs} ms, so it was closed to release ${quote(lease.key)}. Set atMost to allow longer pauses.`;
     context.log.warn(message);
     producer.fail(new LockError(message, { key: lease.key }), 'left');
   }
 
-  /** A quiet feed looks like running work, so it keeps its lock. With `atMost`, the signal has aborted already. */
-  private signalProducer(idleMs: number): void {
+  /** A quiet feed looks like running work, so it keeps its lock. Its signal asks it to stop. */
+  private signalProducer(held: HeldLease, idleMs: number): void {
     const { lease, call, context } = this.running;
     const message = `The stream returned by ${call.site} is still running ${idleMs} ms after its client has left, and was signalled to stop; ${quote(lease.key)} is held until it does. Pass currentLease().signal to its waits.`;
     context.log.warn(message);
-    this.held?.abortSignal(new DOMException(message, 'AbortError'));
+    this.producer.signalled.push(held);
+    held.abortSignal(new DOMException(message, 'AbortError'));
   }
 
   private end(seen: StreamEnd, thrown?: unknown): void {
@@ -124,14 +122,16 @@ export class StreamWatcher {
     const { lease, call, context } = this.running;
     if (!unfollow) return;
     const { end, error } = producer.failure ?? { end: seen, error: thrown };
+    const hasLeft = hasClientLeft(producer.response);
     // A route may abort its own source, such as a `fetch`, when its client has left.
-    const isAborted = (error as Error | undefined)?.name === 'AbortError' && this.hasClientLeft;
+    const isAborted = (error as Error | undefined)?.name === 'AbortError' && hasLeft;
     const isUnread = producer instanceof IterableProducer && !producer.isRead;
     // A reply may be cut off without making the work fail, unless no code of the handler has run.
     const isUnstarted = isUnread && call.request && isGenerator(call.request.method);
     const isReply = !isUnstarted && (call.request ?? producer.response) !== undefined;
-    if (end !== 'complete' && !(isReply && (end === 'left' || isAborted))) held?.observer?.onIncomplete();
-    else if (isUnread && isGenerator(producer.stream) && this.hasClientLeft)
+    const isDone = end === 'complete' || (isReply && (end === 'left' || isAborted));
+    if (!isDone || producer.signalled.some((one) => one.isSignalUsed)) held?.observer?.onIncomplete();
+    else if (isUnread && isGenerator(producer.stream) && hasLeft)
       held?.observer?.ifDone(() =>
         context.log.warn(
           `The client left before Nest had read the generator of ${call.site}, but ${quote(lease.key)} counts as done because the method has run. To repeat such a call, write the route as an async * method with OncePerKeyInterceptor.`,

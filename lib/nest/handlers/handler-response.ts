@@ -27,6 +27,11 @@ export function isOpen(response: ServerResponse | undefined): response is Server
   return response !== undefined && !response.writableEnded && !isClosed(response);
 }
 
+/** Whether the response has closed before its end. */
+export function hasClientLeft(response: ServerResponse | undefined): boolean {
+  return response !== undefined && isClosed(response) && !response.writableEnded;
+}
+
 /** Whether the response waits for its client to read. */
 export function isFull(response: (ServerResponse & { readonly stream?: Writable }) | undefined): boolean {
   return (response?.stream ?? response)?.writableNeedDrain === true;

@@ -8,20 +8,20 @@ import { findRunningScope, RequestScope } from '../../core/boundaries/request-sc
  */
 class FallbackScope extends RequestScope {
   override get isOpen(): boolean {
-    for (let { outer } = this; outer; outer = outer.outer) if (outer.isOpen) return false;
+    for (let { outer } = this; outer; outer = outer.outer) if (outer.isOpen && !outer.isStream) return false;
     return super.isOpen;
   }
 }
 
 /** Runs the body inside the caller's boundary or, without one, as its own. */
 export function runAsBoundary<T>(body: () => Promise<T> | T): Promise<T> {
-  return new FallbackScope(findRunningScope()).run(body);
+  return new FallbackScope(findRunningScope(true)).run(body);
 }
 
 /** Like {@link runAsBoundary}, for each subscription. */
 export function observeAsBoundary<T>(create: () => Observable<T>): Observable<T> {
   return new Observable((subscriber) => {
-    const scope = new FallbackScope(findRunningScope());
+    const scope = new FallbackScope(findRunningScope(true));
     const source = defer(create).pipe(finalize(() => void scope.end()));
     return scope.enter(() => source.subscribe(subscriber));
   });

@@ -16,7 +16,6 @@ export class IterableProducer extends Producer {
   /** Whether a step has been requested, before which a generator has done nothing. */
   isRead = false;
   private readonly names = 'getReader' in this.stream ? READER : ITERATOR;
-  private readonly restorers: (() => void)[] = [];
   /** The method that stops the iterator, without its wrapper. */
   private stop: (() => unknown) | undefined;
   private pendingSteps = 0;
@@ -30,21 +29,16 @@ export class IterableProducer extends Producer {
   /** An interceptor may call `next` of a generator directly, but the `next` of a database cursor returns a row. */
   protected observe(): void {
     if (isGenerator(this.stream)) return void this.observeIterator(this.stream);
-    this.wrap(this.stream, this.names.open, (open) => {
+    this.wrap(this.stream, this.stream, this.names.open, (open) => {
       // Other requests may open iterators of the same object.
       this.detach();
-      return this.observeIterator(extensible(this.run(open) as object));
+      return this.observeIterator(this.run(open) as object);
     });
   }
 
   protected close(): void {
     const end = (): void => this.end('failed');
     this.track(() => this.stop?.()).then(end, end);
-  }
-
-  protected override detach(): void {
-    super.detach();
-    for (const restore of this.restorers.splice(0)) restore();
   }
 
   /** Its reader supplies the application's stores, as it does without the lock. */
@@ -55,10 +49,12 @@ export class IterableProducer extends Producer {
   private observeIterator(iterator: object): object {
     const { next, stop } = this.names;
     this.stop = (Reflect.get(iterator, stop) as Method | undefined)?.bind(iterator);
+    // The methods of a frozen iterator cannot be replaced, so its reader gets another object.
+    const target = Object.isExtensible(iterator) ? iterator : {};
     // Without `return`, nothing would show that the reader has left, so it is added if it is missing.
     for (const name of 'throw' in iterator ? [next, stop, 'throw'] : [next, stop])
-      this.wrap(iterator, name, (step, argument) => this.step(name, step, argument));
-    return iterator;
+      this.wrap(iterator, target, name, (step, argument) => this.step(name, step, argument));
+    return target;
   }
 
   /** After a guard has failed the producer, `close` reports the end. */
@@ -88,12 +84,12 @@ export class IterableProducer extends Producer {
     }
   }
 
-  private wrap(target: object, name: PropertyKey, around: Around): void {
+  private wrap(source: object, target: object, name: PropertyKey, around: Around): void {
     const own = Reflect.getOwnPropertyDescriptor(target, name);
-    const method = (Reflect.get(target, name) as Method | undefined) ?? (async () => ({ done: true }));
-    const value: Method = (...args) => around(() => method.apply(target, args), args[0]);
+    const method = (Reflect.get(source, name) as Method | undefined) ?? (async () => ({ done: true }));
+    const value: Method = (...args) => around(() => method.apply(source, args), args[0]);
     Reflect.defineProperty(target, name, { value, writable: true, configurable: true });
-    this.restorers.push(() => {
+    this.cleanups.push(() => {
       if (Reflect.get(target, name) !== value) return;
       if (own) Reflect.defineProperty(target, name, own);
       else Reflect.deleteProperty(target, name);
@@ -104,12 +100,4 @@ export class IterableProducer extends Producer {
 /** Whether it is a generator or a generator function, also behind a proxy. */
 export function isGenerator(value: object): boolean {
   return Object.prototype.toString.call(value).includes('Generator');
-}
-
-/** Replaces a frozen iterator, whose methods cannot be wrapped, with an object that calls them. */
-function extensible(iterator: object): object {
-  if (Object.isExtensible(iterator)) return iterator;
-  const names = ['next', 'return', 'throw'].filter((name) => name in iterator);
-  const bound = names.map((name) => [name, (Reflect.get(iterator, name) as Method).bind(iterator)]);
-  return Object.fromEntries(bound) as object;
 }

@@ -1,9 +1,8 @@
 import { errorMonitor } from 'node:events';
 import { Socket } from 'node:net';
 import { finished, type Readable } from 'node:stream';
-import type { HandlerCall } from '../handlers/handler-call.js';
-import { cutOff, isFull, isOpen, rawResponseOf } from '../handlers/handler-response.js';
-import { bindProducer, responsesFedBy } from '../internals/node-stream.js';
+import { cutOff, isFull, isOpen } from '../handlers/handler-response.js';
+import { bindProducer, hasProducedAll, responsesFedBy, sentBytesOf } from '../internals/node-stream.js';
 import { endByError, Producer, type ProducerState } from './producer.js';
 
 /** A stream of Node.js, or of a package that imitates them, such as Minipass or streamx. */
@@ -21,28 +20,24 @@ export class NodeProducer extends Producer<Readable> {
     if (!response && stream instanceof Socket && stream.bytesWritten > 0) return 'unread';
     if (stream.readableFlowing) return 'working';
     if (stream.listenerCount('data') + stream.listenerCount('readable') === 0) return 'unread';
-    return stream.readableLength > 0 ? 'stalled' : 'working';
+    return stream.readableLength > 0 || hasProducedAll(stream) ? 'stalled' : 'working';
   }
 
   override get progress(): number {
+    if (this.isImitation && this.response) return sentBytesOf(this.response);
     if (this.stream.readableLength < this.buffered) this.steps++;
     this.buffered = this.stream.readableLength;
-    return this.steps;
-  }
-
-  override sendTo(call: HandlerCall): void {
-    if (this.isImitation && !this.response) rawResponseOf(call)?.on('drain', () => this.steps++);
-    super.sendTo(call);
+    return super.progress;
   }
 
   protected observe(): void {
     bindProducer(this.stream, (step) => this.run(step));
     // Some streams, such as those of sharp and tar, emit an error and then end regularly or never.
-    this.stream.once(errorMonitor, (error) => (this.failure ??= { error, end: endByError(error) }));
+    const onError = (error: Error): unknown => (this.failure ??= { error, end: endByError(error) });
+    this.stream.once(errorMonitor, onError);
     // `error: false` leaves unhandled errors unhandled.
-    finished(this.stream, { error: false, writable: false }, (error) =>
-      this.end(error ? endByError(error) : 'complete', error),
-    );
+    const unobserve = finished(this.stream, { error: false, writable: false }, this.onFinished);
+    this.cleanups.push(unobserve, () => this.stream.off(errorMonitor, onError));
   }
 
   protected close(reason: Error): void {

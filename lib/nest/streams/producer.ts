@@ -1,8 +1,10 @@
 import { AsyncResource } from 'node:async_hooks';
 import type { ServerResponse } from 'node:http';
 import { queueMicrotask } from '../../common/async/native-scheduling.js';
+import type { HeldLease } from '../../core/lease/lease.js';
 import type { HandlerCall } from '../handlers/handler-call.js';
 import { cutOff, rawResponseOf } from '../handlers/handler-response.js';
+import { sentBytesOf } from '../internals/node-stream.js';
 
 /** `left`: the reader has stopped before the end. */
 export type StreamEnd = 'complete' | 'left' | 'failed';
@@ -28,6 +30,9 @@ export abstract class Producer<Stream extends object = object> {
   enterBoundary: Enter | undefined;
   /** Set once a guard has failed it, or it has emitted an error. This overrides the way in which it ends. */
   failure: { readonly error: unknown; readonly end: StreamEnd } | undefined;
+  /** The leases whose signals were aborted to stop it. */
+  readonly signalled: HeldLease[] = [];
+  protected readonly cleanups: (() => void)[] = [];
   protected steps = 0;
   private enterLock: Enter | undefined;
   private readonly listeners = new Set<OnStreamEnd>();
@@ -38,9 +43,10 @@ export abstract class Producer<Stream extends object = object> {
 
   constructor(readonly stream: Stream) {}
 
-  /** Changes whenever the reader advances. */
+  /** Changes whenever the reader advances, also within a large chunk. On HTTP/2, requests share their connection. */
   get progress(): number {
-    return this.steps;
+    const { response, state, steps } = this;
+    return response && state === 'stalled' && !('stream' in response) ? steps + sentBytesOf(response) : steps;
   }
 
   /** An iterable may serve several requests, so one that nothing follows takes the newest response. */
@@ -48,20 +54,20 @@ export abstract class Producer<Stream extends object = object> {
     if (!this.response || !this.isObserved) this.response = rawResponseOf(call);
   }
 
-  /** Makes its steps run under the current lock, unless an inner guard has already bound them. */
-  bindToLock(): void {
-    this.enterLock ??= this.captureContext();
-  }
-
-  /** Calls the listener when the producer has closed, and returns a function that ends the observation. */
-  follow(onEnd: OnStreamEnd): () => void {
+  /**
+   * Calls the listener when the producer has closed. The returned function removes it, and tells whether it was there.
+   * The steps run under the lock of the first guard that follows it, which is the innermost.
+   */
+  follow(follower: 'guard' | 'boundary', onEnd: OnStreamEnd): () => boolean {
+    if (follower === 'guard') this.enterLock ??= this.captureContext();
     this.listeners.add(onEnd);
     if (this.hasEnded) queueMicrotask(() => this.end('complete'));
     if (!this.isObserved) this.observe();
     this.isObserved = true;
     return () => {
       // A failed producer stays as it is, so that a later reader or guard gets the error and not a regular end.
-      if (this.listeners.delete(onEnd) && this.listeners.size === 0 && !this.failure) this.detach();
+      if (this.listeners.size === 1 && this.listeners.has(onEnd) && !this.failure) this.detach();
+      return this.listeners.delete(onEnd);
     };
   }
 
@@ -79,12 +85,16 @@ export abstract class Producer<Stream extends object = object> {
 
   protected detach(): void {
     if (producers.get(this.stream) === this) producers.delete(this.stream);
+    for (const cleanUp of this.cleanups.splice(0)) cleanUp();
   }
 
   protected end(end: StreamEnd, error?: unknown): void {
     this.hasEnded = true;
     for (const onEnd of this.listeners) onEnd(end, error);
   }
+
+  protected readonly onFinished = (error?: Error | null): void =>
+    this.end(error ? endByError(error) : 'complete', error);
 
   protected run(step: () => unknown): unknown {
     const { enterLock, enterBoundary } = this;

@@ -1,4 +1,5 @@
 /** Finds the producer of a result, and ties one that a route returns to its response and to a boundary of its own. */
+import { isPromise } from 'node:util/types';
 import { StreamableFile } from '@nestjs/common';
 import { setImmediate } from '../../common/async/native-scheduling.js';
 import { RequestScope } from '../../core/boundaries/request-scope.js';
@@ -8,7 +9,6 @@ import { isOpen, onClose } from '../handlers/handler-response.js';
 import { isStreamedBy, sendsResultOf } from '../handlers/streamed-route.js';
 import { hasProducedAll, isNodeStream } from '../internals/node-stream.js';
 import { isWebResponse } from '../internals/streamed-results.js';
-import { watchCalls } from '../methods/method-wrapper.js';
 import { IterableProducer } from './iterable-producer.js';
 import { NodeProducer } from './node-producer.js';
 import { producers, type Producer } from './producer.js';
@@ -37,14 +37,17 @@ export function noteReply(call: HandlerCall, result: unknown): void {
   const [{ response }, { scope }] = [producer, call];
   if (!scope || producer.enterBoundary || !isOpen(response)) return;
   // The request's own boundary is not extended, because its locks would then last for as long as the client likes.
-  const boundary = new RequestScope();
+  const boundary = Object.assign(new RequestScope(), { isStream: true });
   scope.successor ??= boundary;
-  const onYield = (): void => boundary.manualTransactions?.forEach((one) => (one.spansSteps = true));
-  // `Readable.from` resumes its generator without a further `_read`.
-  if (producer instanceof NodeProducer) watchCalls(producer.stream, 'before', 'push', onYield);
-  // An interceptor that reads the stream may commit after its end, so a running request stays the boundary.
-  producer.enterBoundary = (step) => (onYield(), scope.isOpen ? step() : requestStorage.run(boundary, step));
-  const close = (): void => (unfollow(), void (boundary.isOpen && boundary.end()));
-  const unfollow = producer.follow(close);
+  producer.enterBoundary = (step) => {
+    // An interceptor that reads the stream may commit after its end, so a running request stays the boundary.
+    if (scope.isOpen) return step();
+    const result = requestStorage.run(boundary, step);
+    // A web stream closes without waiting for its `pull`.
+    if (isPromise(result)) void Promise.allSettled([result]).then(boundary.extend());
+    return result;
+  };
+  const close = (): void => void (unfollow() && boundary.end());
+  const unfollow = producer.follow('boundary', close);
   onClose(response, () => setImmediate(() => producer.state === 'unread' && close()));
 }

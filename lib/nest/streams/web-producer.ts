@@ -1,6 +1,6 @@
 import { finished, type Readable } from 'node:stream';
 import { abortWebStream, awaitsReader, bindWebSource } from '../internals/node-stream.js';
-import { endByError, Producer, type ProducerState } from './producer.js';
+import { Producer, type ProducerState } from './producer.js';
 
 /** A `ReadableStream`. It closes or fails at once, but its source may take longer to stop. */
 export class WebProducer extends Producer<ReadableStream> {
@@ -14,21 +14,18 @@ export class WebProducer extends Producer<ReadableStream> {
 
   protected observe(): void {
     const run = (step: () => unknown): unknown => this.run(step);
-    bindWebSource(this.stream, run, (cancel) => this.endAfter(run(cancel)));
+    bindWebSource(this.stream, run, (cancel, pull) => this.endAfter(run(cancel), pull));
     // Node accepts web streams, although its types do not.
-    finished(this.stream as object as Readable, (error) => {
-      if (!this.isClosing) this.end(error ? endByError(error) : 'complete', error);
-    });
+    finished(this.stream as object as Readable, (error) => this.isClosing || this.onFinished(error));
   }
 
   protected close(reason: Error): void {
     void this.endAfter(abortWebStream(this.stream, reason));
   }
 
-  private endAfter<T>(cleanup: T): T {
+  private endAfter<T>(cleanup: T, pull?: unknown): T {
     this.isClosing = true;
-    const end = (): void => this.end('complete');
-    Promise.resolve(cleanup).then(end, end);
+    void Promise.allSettled([cleanup, pull]).then(() => this.end('complete'));
     return cleanup;
   }
 }

@@ -5,6 +5,8 @@ import { text } from 'node:stream/consumers';
 import { describe, expect, test } from '@jest/globals';
 import { StreamableFile } from '@nestjs/common';
 import { mergeMap } from 'rxjs';
+import { runTransaction } from '../../../lib/core/boundaries/transaction-tracking.js';
+import { runAsBoundary } from '../../../lib/nest/methods/boundary.js';
 import { turns } from '../../support/apps/guarded-app.js';
 import { recordLog } from '../../support/apps/log-recorder.js';
 import { ManualCounter, type Session } from '../../support/apps/manual-counter.js';
@@ -43,13 +45,13 @@ describe.each(IS_NEWEST_NEST ? [FILE, ...BODIES] : [FILE])('$result', ({ wrap })
         async function* progress(begun: Session | undefined): Chunks {
           if (when === 'after an await') await turns();
           const session = begun ?? counter.begin();
-          await app.locks.using('first', { wait: 0 }, () => session.transaction.noteStatement());
+          if (!begun) await app.locks.using('first', () => session.transaction.noteStatement());
           yield Buffer.from('one, ');
-          await app.locks.using('first', { wait: 0 }, () => session.transaction.noteStatement());
           await counter.add(session);
           await app.locks.using('without a statement', () => undefined);
           written.open();
           yield Buffer.from('two');
+          await counter.add(session);
           await commit.opened;
           await counter.commit(session);
         }
@@ -70,7 +72,7 @@ describe.each(IS_NEWEST_NEST ? [FILE, ...BODIES] : [FILE])('$result', ({ wrap })
         );
         commit.open();
         await Promise.all([content, added]);
-        expect([held.map(Boolean), counter.value, log.warn]).toEqual([[true, true, true], 2, []]);
+        expect([held.map(Boolean), counter.value, log.warn]).toEqual([[true, true, true], 3, []]);
         await until(app.isFree);
       },
     );
@@ -144,6 +146,9 @@ test.each([
     await counter.add(session);
     yield Buffer.from('one, ');
     await app.locks.using('second', () => session.transaction.noteStatement());
+    await app.locks.scope(() =>
+      app.locks.using('second', { wait: 0 }, () => session.transaction.noteStatement()),
+    );
     written.open();
     await commit.opened;
     await counter.commit(session);
@@ -208,4 +213,91 @@ test('a branch of work that only reports to the stream waits for such a lock too
   const counter = app.app.get(ManualCounter);
   await text(await app.download());
   expect([counter.value, log.warn]).toEqual([2, []]);
+});
+
+test('a step waits for the lock of a background transaction that is open across its yield', async () => {
+  const [written, commit] = [new Gate(), new Gate()];
+  async function record(): Promise<void> {
+    await turns();
+    const session = counter.begin();
+    await counter.add(session);
+    written.open();
+    await commit.opened;
+    await counter.commit(session);
+  }
+  async function* progress(): Chunks {
+    void record();
+    await written.opened;
+    yield Buffer.from('one, ');
+    const added = counter.add();
+    await turns();
+    commit.open();
+    await added;
+  }
+  const app: App = await start(() => FILE.wrap(progress()), [], { requestScope: true }, 'Express', [
+    ManualCounter,
+  ]);
+  const counter = app.app.get(ManualCounter);
+  await text(await app.download());
+  await until(app.isFree);
+  expect([counter.value, log.warn]).toEqual([2, []]);
+});
+
+describe("while a stream is open, holdUntil: 'request'", () => {
+  const lock = (app: App) => app.locks.using('k', { holdUntil: 'request' }, () => 'ran');
+
+  test('is still refused in work that its handler has left behind', async () => {
+    const [begun, stream] = [new Gate(), new PassThrough()];
+    let outcome: Promise<string> | undefined;
+    const run = (): StreamableFile => {
+      outcome = begun.opened.then(() => lock(app)).catch(String);
+      stream.write('one, ');
+      return new StreamableFile(stream);
+    };
+    const app: App = await start(run, [], { requestScope: true });
+    const content = text(await app.download());
+    begun.open();
+    expect(await outcome).toMatch(/no request or message handler is active/);
+    stream.end();
+    await content;
+  });
+
+  test.each([
+    {
+      unit: 'transaction',
+      around: (work: () => Promise<unknown>) =>
+        runTransaction({ connection: {} }, (call) => call.run({}, work)),
+    },
+    { unit: 'job', around: runAsBoundary },
+  ])('ends with the $unit of a step', async ({ around }) => {
+    const end = new Gate();
+    async function* feed(): Chunks {
+      await around(() => lock(app));
+      yield Buffer.from('one, ');
+      await end.opened;
+    }
+    const app: App = await start(() => FILE.wrap(feed()), [], { requestScope: true });
+    const content = text(await app.download());
+    expect(app.isFree()).toBe(true);
+    end.open();
+    await content;
+  });
+
+  if (IS_NEWEST_NEST)
+    test('outlasts a client that leaves during the pull of a web stream', async () => {
+      const [step, cancelled] = [new Gate(), new Gate()];
+      const pull = async (stream: ReadableStreamDefaultController): Promise<void> => {
+        await lock(app);
+        stream.enqueue('one, ');
+        await step.opened;
+      };
+      const run = () => new ReadableStream({ pull, cancel: () => cancelled.open() }, { highWaterMark: 0 });
+      const app: App = await start(run, [], { requestScope: true });
+      (await app.download()).destroy();
+      await cancelled.opened;
+      await turns();
+      expect(app.isFree()).toBe(false);
+      step.open();
+      await until(app.isFree);
+    });
 });

@@ -43,6 +43,11 @@ class Exports {
     return create();
   }
 
+  @OncePerKey('k', ONCE)
+  async once<T>(create: () => T): Promise<T> {
+    return create();
+  }
+
   @Locked('k', { atMost: '2s' })
   async limited<T>(create: () => T): Promise<T> {
     return create();
@@ -163,8 +168,13 @@ describe.each(SENT)('a locked route that returns $result', ({ create }) => {
   });
 });
 
-test('a slow client that keeps reading a Minipass is not cut off', async () => {
-  const app = await start(() => asFile(minipassOf(new Work(true))), [locked()]);
+test.each([
+  { result: 'a Minipass', create: () => new Minipass() as object as PassThrough },
+  { result: 'a Readable', create: () => new PassThrough() },
+])('a slow client is not cut off while it reads one large chunk of $result', async ({ create }) => {
+  const stream = create();
+  for (const _ of [1, 2, 3]) stream.write(Buffer.alloc(80 << 20));
+  const app = await start(() => asFile(stream), [locked()]);
   const body = await app.download();
   const chunks = body[Symbol.asyncIterator]();
   for (let pauses = 0; pauses < 4; pauses++) {
@@ -175,6 +185,16 @@ test('a slow client that keeps reading a Minipass is not cut off', async () => {
   expect([app.isFree(), log.warn]).toEqual([false, []]);
   body.destroy();
   await untilFree(app);
+});
+
+test('a paused download whose last chunk has left its stream holds no lock', async () => {
+  const stream = new PassThrough();
+  stream.write(Buffer.alloc(40 << 20));
+  const app = await start(() => asFile(stream), [locked()]);
+  const body = await app.download();
+  stream.push(null);
+  await pass(app, 1_000);
+  expect([app.isFree(), await outcomeOf(body), log.warn]).toEqual([true, 'complete', []]);
 });
 
 test.each([
@@ -276,20 +296,33 @@ describe('a locked service', () => {
     expect(await locks.using('k', { wait: 0 }, () => 'ran')).toBe('ran');
   });
 
-  test('keeps no lock for a connection to a socket file once that is written to', async () => {
-    const app = await startWithService(() => undefined);
-    const folder = await mkdtemp(join(tmpdir(), 'interlock-'));
-    await using server = createServer((socket) => socket.resume()).listen(join(folder, 'socket'));
-    const socket = connect(server.address() as string);
-    try {
-      await once(socket, 'connect');
-      (await app.exports.create(() => socket)).resume().write('PING');
-      await app.clock.advance(1_000);
-      expect(app.isFree()).toBe(true);
-    } finally {
-      socket.destroy();
-      await rm(folder, { recursive: true });
-    }
+  test.each([0, 500])(
+    'is done with a connection to a socket file that is written to after %d ms',
+    async (ms) => {
+      const app = await startWithService(() => undefined);
+      const folder = await mkdtemp(join(tmpdir(), 'interlock-'));
+      await using server = createServer((socket) => socket.resume()).listen(join(folder, 'socket'));
+      const socket = connect(server.address() as string);
+      try {
+        await once(socket, 'connect');
+        (await app.exports.once(() => socket)).resume();
+        if (ms > 0) await turns().then(() => app.clock.advance(ms));
+        socket.write('PING');
+        if (ms > 0) await app.clock.advance(1_000 - ms);
+        await until(app.isFree);
+        expect(await app.onceState()).toBe('done');
+      } finally {
+        socket.destroy();
+        await rm(folder, { recursive: true });
+      }
+    },
+  );
+
+  test('leaves no listener on a stream that it returns repeatedly', async () => {
+    const [app, stream] = [await startWithService(() => undefined), new PassThrough()];
+    const before = stream.eventNames();
+    for (const _ of [1, 2]) await app.exports.create(() => stream).then(() => untilFree(app));
+    expect(stream.eventNames()).toEqual(before);
   });
 
   test.each(PROTOCOLS)(
@@ -378,15 +411,26 @@ if (IS_NEWEST_NEST) {
         yield line;
     }
 
-    test.each(PROTOCOLS)('ends on that signal on %s, and allows no replay', async (platform) => {
+    test.each(PROTOCOLS)('ends on that signal on %s, and is then not done', async (platform) => {
       const app = await leave(() => wrap(feed()), [Locked(['a', 'b']), onceInterceptor()], platform);
       await untilFree(app);
+      expect(await app.onceState()).toBe('free');
+    });
+
+    test('is done if its step ends late without having read that signal', async () => {
+      const work = new Work();
+      const app = await leave(() => wrap(work.chunks()), [locked(), onceInterceptor()]);
+      await pass(app, 2 * TTL_MS);
+      work.gate.open();
+      await until(app.isFree);
       expect(await app.onceState()).toBe('done');
     });
 
     test('ends on the signal of its atMost', async () => {
-      const app = await leave(() => wrap(feed()), [locked({ atMost: '2s' })]);
-      await pass(app, 2_000);
+      const app = await leave(() => wrap(feed()), [locked({ atMost: 3 * TTL_MS })]);
+      await pass(app, 3 * TTL_MS - 1_000);
+      expect(app.isFree()).toBe(false);
+      await pass(app, 1_000);
       await until(app.isFree);
       expect(log.warn).toEqual([expect.stringContaining('longer than its atMost')]);
     });
@@ -417,6 +461,21 @@ if (IS_NEWEST_NEST) {
         await until(app.isFree);
       },
     );
+  });
+
+  test('a web stream without cancel keeps its lock after its client has left, until its pull has ended', async () => {
+    const [step, closed] = [new Gate(), new Gate()];
+    const pull = (stream: ReadableStreamDefaultController) => (stream.enqueue('one, '), step.opened);
+    const app = await start(
+      () => new ReadableStream({ pull }, { highWaterMark: 0 }),
+      [onClose(closed), locked()],
+    );
+    (await app.download()).destroy();
+    await closed.opened;
+    await pass(app, 3_000);
+    expect(app.isFree()).toBe(false);
+    step.open();
+    await until(app.isFree);
   });
 
   test('the clone of a Response releases its lock when its client leaves, although the original is open', async () => {
