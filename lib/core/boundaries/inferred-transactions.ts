@@ -87,9 +87,7 @@ export class InferredTransactions {
     const isUsed = ({ transaction }: ManualTransaction): boolean => transaction.isUsedBy(lease);
     const used = this.candidates.filter(isUsed);
     const assumed = this.candidates.filter(
-      (one) =>
-        (!one.hasDirectCaller || one.hasEscaped) &&
-        !used.some(({ connection }) => connection === one.connection),
+      (one) => !one.hasDirectCaller && !used.some(({ connection }) => connection === one.connection),
     );
     return [
       ...open(used).map((one) => one.boundaries.confirmed),

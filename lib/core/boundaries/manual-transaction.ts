@@ -80,8 +80,11 @@ export class ManualTransaction {
 
   /** Records the transaction in the running handler, if there is one. A transaction joins only one handler. */
   joinHandler(): void {
-    const scope = this.scope ? undefined : currentHandler();
-    if (scope) this.join(scope);
+    if (this.scope) return;
+    this.scope = currentHandler();
+    if (!this.scope) return;
+    (this.scope.manualTransactions ??= new Set()).add(this);
+    unscoped.delete(this);
   }
 
   /** The canonical keys of a lock service under which the transaction has run statements. Callers add to the set. */
@@ -162,18 +165,11 @@ export class ManualTransaction {
     if (this.hasOutlivedScope) listener();
   }
 
-  /** Call when the handler ends before the transaction. Without a running successor, it then belongs to no handler. */
-  outliveScope(successor?: RequestScope): void {
-    if (successor?.acceptsTransactions) return this.join(successor);
+  /** Call when the handler ends before the transaction, which from then on belongs to no running handler. */
+  outliveScope(): void {
     this.hasOutlivedScope = true;
     unscoped.add(this);
     this.outlivedListener?.();
-  }
-
-  private join(scope: RequestScope): void {
-    this.scope = scope;
-    (scope.manualTransactions ??= new Set()).add(this);
-    unscoped.delete(this);
   }
 
   /** Unregisters the transaction, and logs the warning that `warnIfCommittedBy` has deferred. */
@@ -190,7 +186,7 @@ export class ManualTransaction {
 /** The open manual transactions of these handlers, newest first, without those of other loaded copies of the package. */
 export function manualTransactionsIn(scopes: readonly RequestScope[]): ManualTransaction[] {
   return scopes
-    .flatMap(({ ofTransactions: { manualTransactions = [] } }) => [...manualTransactions].reverse())
+    .flatMap(({ manualTransactions = [] }) => [...manualTransactions].reverse())
     .filter((one) => one instanceof ManualTransaction);
 }
 
@@ -216,7 +212,7 @@ export function adoptManualTransactions(findClients: () => ReadonlySet<unknown>)
 
 /** The innermost request, job or handler around the caller. */
 export function currentHandler(): RequestScope | undefined {
-  return enclosingRequestScopes().find((scope) => scope.ofTransactions.acceptsTransactions)?.ofTransactions;
+  return enclosingRequestScopes().find(({ acceptsTransactions }) => acceptsTransactions);
 }
 
 /** Whether the process uses a library with manual transactions. Handlers are not observed otherwise. */

@@ -3,6 +3,7 @@ import { Socket } from 'node:net';
 import { forgetAbort, onceAborted } from '../../common/async/abort.js';
 import { LockError, quote } from '../../common/errors/errors.js';
 import type { Timer } from '../../common/time/clock.js';
+import { enclosingScopes } from '../../core/context/context.js';
 import type { Lease } from '../../core/lease/lease.interface.js';
 import { guardSignalOf, HeldLease, internalSignalOf } from '../../core/lease/lease.js';
 import { hasClientLeft, isOpen } from '../../nest/handlers/handler-response.js';
@@ -22,6 +23,8 @@ const UNREAD_MS = 1_000;
  */
 export class StreamWatcher {
   private readonly held: HeldLease | undefined;
+  /** Once-per-key work is left to finish. After an abort, its end would not show whether it is done. */
+  private readonly isOnce = enclosingScopes().some(({ lease }) => lease.observer);
   private timer: Timer | undefined;
   private unfollow: (() => void) | undefined;
   private progress = 0;
@@ -54,10 +57,8 @@ export class StreamWatcher {
 
   private watch(): void {
     const check = (): void => {
-      const { state, response, failure, stream } = this.producer;
-      // A child process or a connection goes on without a reader, so the call's work is done.
-      const end = stream instanceof Socket && !response ? 'complete' : 'left';
-      if (state === 'unread' && (failure || !isOpen(response))) return this.end(end);
+      const { state, response, failure } = this.producer;
+      if (state === 'unread' && (failure || !isOpen(response))) return this.end('left');
       this.watch();
       this.checkProgress();
     };
@@ -102,19 +103,18 @@ export class StreamWatcher {
     const { aborted } = guardSignalOf(lease);
     if (aborted && awaitsReader) return producer.fail(this.readAbortReason(), 'failed');
     if (aborted || !isOverdue || call.atMostMs !== undefined) return;
-    if (!awaitsReader) return this.held && this.signalProducer(this.held, idleMs);
+    if (!awaitsReader) return this.isOnce ? undefined : this.signalProducer(idleMs);
     const message = `The stream returned by ${call.site} has not been read for ${idleMs} ms, so it was closed to release ${quote(lease.key)}. Set atMost to allow longer pauses.`;
     context.log.warn(message);
     producer.fail(new LockError(message, { key: lease.key }), 'left');
   }
 
   /** A quiet feed looks like running work, so it keeps its lock. Its signal asks it to stop. */
-  private signalProducer(held: HeldLease, idleMs: number): void {
+  private signalProducer(idleMs: number): void {
     const { lease, call, context } = this.running;
     const message = `The stream returned by ${call.site} is still running ${idleMs} ms after its client has left, and was signalled to stop; ${quote(lease.key)} is held until it does. Pass currentLease().signal to its waits.`;
     context.log.warn(message);
-    this.producer.signalled.push(held);
-    held.abortSignal(new DOMException(message, 'AbortError'));
+    this.held?.abortSignal(new DOMException(message, 'AbortError'));
   }
 
   private end(seen: StreamEnd, thrown?: unknown): void {
@@ -129,8 +129,9 @@ export class StreamWatcher {
     // A reply may be cut off without making the work fail, unless no code of the handler has run.
     const isUnstarted = isUnread && call.request && isGenerator(call.request.method);
     const isReply = !isUnstarted && (call.request ?? producer.response) !== undefined;
-    const isDone = end === 'complete' || (isReply && (end === 'left' || isAborted));
-    if (!isDone || producer.signalled.some((one) => one.isSignalUsed)) held?.observer?.onIncomplete();
+    // A child process or a connection goes on without its reader.
+    const mayBeLeft = isReply || producer.stream instanceof Socket;
+    if (end !== 'complete' && !(mayBeLeft && (end === 'left' || isAborted))) held?.observer?.onIncomplete();
     else if (isUnread && isGenerator(producer.stream) && hasLeft)
       held?.observer?.ifDone(() =>
         context.log.warn(

@@ -15,13 +15,13 @@ class FallbackScope extends RequestScope {
 
 /** Runs the body inside the caller's boundary or, without one, as its own. */
 export function runAsBoundary<T>(body: () => Promise<T> | T): Promise<T> {
-  return new FallbackScope(findRunningScope(true)).run(body);
+  return new FallbackScope(findRunningScope()).run(body);
 }
 
 /** Like {@link runAsBoundary}, for each subscription. */
 export function observeAsBoundary<T>(create: () => Observable<T>): Observable<T> {
   return new Observable((subscriber) => {
-    const scope = new FallbackScope(findRunningScope(true));
+    const scope = new FallbackScope(findRunningScope());
     const source = defer(create).pipe(finalize(() => void scope.end()));
     return scope.enter(() => source.subscribe(subscriber));
   });

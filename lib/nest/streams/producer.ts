@@ -1,7 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 import type { ServerResponse } from 'node:http';
 import { queueMicrotask } from '../../common/async/native-scheduling.js';
-import type { HeldLease } from '../../core/lease/lease.js';
 import type { HandlerCall } from '../handlers/handler-call.js';
 import { cutOff, rawResponseOf } from '../handlers/handler-response.js';
 import { sentBytesOf } from '../internals/node-stream.js';
@@ -30,8 +29,6 @@ export abstract class Producer<Stream extends object = object> {
   enterBoundary: Enter | undefined;
   /** Set once a guard has failed it, or it has emitted an error. This overrides the way in which it ends. */
   failure: { readonly error: unknown; readonly end: StreamEnd } | undefined;
-  /** The leases whose signals were aborted to stop it. */
-  readonly signalled: HeldLease[] = [];
   protected readonly cleanups: (() => void)[] = [];
   protected steps = 0;
   private enterLock: Enter | undefined;

@@ -38,7 +38,6 @@ export function noteReply(call: HandlerCall, result: unknown): void {
   if (!scope || producer.enterBoundary || !isOpen(response)) return;
   // The request's own boundary is not extended, because its locks would then last for as long as the client likes.
   const boundary = Object.assign(new RequestScope(), { isStream: true });
-  scope.successor ??= boundary;
   producer.enterBoundary = (step) => {
     // An interceptor that reads the stream may commit after its end, so a running request stays the boundary.
     if (scope.isOpen) return step();

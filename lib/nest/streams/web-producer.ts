@@ -14,7 +14,8 @@ export class WebProducer extends Producer<ReadableStream> {
 
   protected observe(): void {
     const run = (step: () => unknown): unknown => this.run(step);
-    bindWebSource(this.stream, run, (cancel, pull) => this.endAfter(run(cancel), pull));
+    // Without a response, nothing would ask a `pull` that waits forever to stop.
+    bindWebSource(this.stream, run, (cancel, pull) => this.endAfter(run(cancel), this.response && pull));
     // Node accepts web streams, although its types do not.
     finished(this.stream as object as Readable, (error) => this.isClosing || this.onFinished(error));
   }

@@ -9,7 +9,7 @@ import { runTransaction } from '../../../lib/core/boundaries/transaction-trackin
 import { runAsBoundary } from '../../../lib/nest/methods/boundary.js';
 import { turns } from '../../support/apps/guarded-app.js';
 import { recordLog } from '../../support/apps/log-recorder.js';
-import { ManualCounter, type Session } from '../../support/apps/manual-counter.js';
+import { ManualCounter } from '../../support/apps/manual-counter.js';
 import { IS_NEWEST_NEST } from '../../support/apps/platforms.js';
 import { Gate, until } from '../../support/gate.js';
 import { intercepted, locked, lockInterceptor, start } from './streaming-app.js';
@@ -38,44 +38,58 @@ const BODIES = [
 
 describe.each(IS_NEWEST_NEST ? [FILE, ...BODIES] : [FILE])('$result', ({ wrap }) => {
   describe.each(GUARDS)('of a route with $name', ({ decorators }) => {
-    test.each(['at once', 'after an await', 'in the handler'])(
+    test.each(['at once', 'after an await'])(
       'keeps each lock until it commits a transaction that has begun %s',
       async (when) => {
         const [written, commit] = [new Gate(), new Gate()];
-        async function* progress(begun: Session | undefined): Chunks {
+        async function* progress(): Chunks {
           if (when === 'after an await') await turns();
-          const session = begun ?? counter.begin();
-          if (!begun) await app.locks.using('first', () => session.transaction.noteStatement());
+          const session = counter.begin();
+          await app.locks.using('first', () => session.transaction.noteStatement());
           yield Buffer.from('one, ');
           await counter.add(session);
-          await app.locks.using('without a statement', () => undefined);
           written.open();
-          yield Buffer.from('two');
-          await counter.add(session);
           await commit.opened;
           await counter.commit(session);
         }
-        async function beginAndLock(): Promise<Session> {
-          await turns();
-          const session = counter.begin();
-          return app.locks.using('first', () => session);
-        }
-        const run = async () => wrap(progress(when === 'in the handler' ? await beginAndLock() : undefined));
-        const app: App = await start(run, decorators(), { requestScope: true }, 'Express', [ManualCounter]);
+        const app: App = await start(
+          () => wrap(progress()),
+          decorators(),
+          { requestScope: true },
+          'Express',
+          [ManualCounter],
+        );
         const counter = app.app.get(ManualCounter);
         const content = text(await app.download());
         await written.opened;
         const added = counter.add();
         await app.clock.advance(5_000);
-        const held = await Promise.all(
-          ['first', 'counter', 'without a statement'].map((key) => app.locks.inspect(key)),
-        );
+        const held = await Promise.all(['first', 'counter'].map((key) => app.locks.inspect(key)));
         commit.open();
         await Promise.all([content, added]);
-        expect([held.map(Boolean), counter.value, log.warn]).toEqual([[true, true, true], 3, []]);
+        expect([held.map(Boolean), counter.value, log.warn]).toEqual([[true, true], 2, []]);
         await until(app.isFree);
       },
     );
+
+    test('can lock a key again, and keeps a lock without a statement, if it yields before its first lock', async () => {
+      async function* progress(): Chunks {
+        await turns();
+        const session = counter.begin();
+        for (const _ of [1, 2]) {
+          yield Buffer.from('row, ');
+          await counter.add(session);
+        }
+        await app.locks.using('without a statement', () => undefined);
+        yield Buffer.from((await app.locks.inspect('without a statement')) ? 'held' : 'free');
+        await counter.commit(session);
+      }
+      const app: App = await start(() => wrap(progress()), decorators(), { requestScope: true }, 'Express', [
+        ManualCounter,
+      ]);
+      const counter = app.app.get(ManualCounter);
+      expect([await text(await app.download()), counter.value, log.warn]).toEqual(['row, row, held', 2, []]);
+    });
 
     test.each(['ends', 'loses its client'])(
       "keeps its lock with holdUntil: 'request' until it %s",
@@ -131,42 +145,25 @@ test("an interceptor that reads a generator keeps its locks with holdUntil: 'req
   expect([await text(await app.download()), app.isFree()]).toEqual(['row: held', true]);
 });
 
-test.each([
-  { how: 'a Transform', pipe: (chunks: Chunks) => Readable.from(chunks).pipe(new PassThrough()) },
-  {
-    how: 'a TransformStream',
-    pipe: (chunks: Chunks) =>
-      Readable.fromWeb(ReadableStream.from(chunks).pipeThrough(new TransformStream()) as never),
-  },
-])('a generator that its handler has piped through $how keeps its transaction', async ({ pipe }) => {
-  const [written, commit] = [new Gate(), new Gate()];
-  async function* progress(): Chunks {
+test("a stream's transaction does not keep the lock of work that its handler has left behind", async () => {
+  const [begun, commit] = [new Gate(), new Gate()];
+  let counted: Promise<void> | undefined;
+  async function* rows(): Chunks {
     await turns();
     const session = counter.begin();
-    await counter.add(session);
     yield Buffer.from('one, ');
-    await app.locks.using('second', () => session.transaction.noteStatement());
-    await app.locks.scope(() =>
-      app.locks.using('second', { wait: 0 }, () => session.transaction.noteStatement()),
-    );
-    written.open();
     await commit.opened;
     await counter.commit(session);
   }
-  const app: App = await start(
-    () => new StreamableFile(pipe(progress())),
-    [],
-    { requestScope: true },
-    'Express',
-    [ManualCounter],
-  );
+  const run = (): unknown => ((counted = begun.opened.then(() => counter.add())), FILE.wrap(rows()));
+  const app: App = await start(run, [], { requestScope: true }, 'Express', [ManualCounter]);
   const counter = app.app.get(ManualCounter);
   const content = text(await app.download());
-  await written.opened;
-  const held = await app.locks.inspect('second');
+  begun.open();
+  await counted;
+  expect(app.isFree()).toBe(true);
   commit.open();
   await content;
-  expect([held !== null, counter.value, log.warn]).toEqual([true, 1, []]);
 });
 
 test('a branch of one step waits for the lock of a transaction in another branch', async () => {

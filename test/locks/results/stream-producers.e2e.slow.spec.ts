@@ -318,6 +318,28 @@ describe('a locked service', () => {
     },
   );
 
+  test('is done if its caller stops reading the output of a child process', async () => {
+    const [work, app] = [new Work(), await startWithService(() => undefined)];
+    const output = await app.exports.once(() => outputOf(work));
+    await output.take(1).toArray();
+    await until(app.isFree);
+    work.gate.open();
+    expect(await app.onceState()).toBe('done');
+  });
+
+  test('releases its lock when its caller cancels a web stream during a pull', async () => {
+    const app = await startWithService(() => undefined);
+    const stream = await app.exports.create(
+      () => new ReadableStream({ pull: () => new Gate().opened }, { highWaterMark: 0 }),
+    );
+    const reader = stream.getReader();
+    const read = reader.read();
+    await turns();
+    await reader.cancel();
+    await until(app.isFree);
+    expect((await read).done).toBe(true);
+  });
+
   test('leaves no listener on a stream that it returns repeatedly', async () => {
     const [app, stream] = [await startWithService(() => undefined), new PassThrough()];
     const before = stream.eventNames();
@@ -411,19 +433,23 @@ if (IS_NEWEST_NEST) {
         yield line;
     }
 
-    test.each(PROTOCOLS)('ends on that signal on %s, and is then not done', async (platform) => {
-      const app = await leave(() => wrap(feed()), [Locked(['a', 'b']), onceInterceptor()], platform);
+    test.each(PROTOCOLS)('ends on that signal on %s', async (platform) => {
+      const app = await leave(() => wrap(feed()), [Locked(['a', 'b']), lockInterceptor()], platform);
       await untilFree(app);
-      expect(await app.onceState()).toBe('free');
+      expect(log.warn).toContainEqual(expect.stringContaining('was signalled to stop'));
     });
 
-    test('is done if its step ends late without having read that signal', async () => {
+    test.each([
+      { guards: '@OncePerKey', decorators: () => [OncePerKey('k', ONCE)] },
+      { guards: 'a lock inside its interceptor', decorators: () => [locked(), onceInterceptor()] },
+    ])('is left to finish its step under $guards, and is done', async ({ decorators }) => {
       const work = new Work();
-      const app = await leave(() => wrap(work.chunks()), [locked(), onceInterceptor()]);
+      let signal: AbortSignal | undefined;
+      const app = await leave(() => ((signal = currentLease()?.signal), wrap(work.chunks())), decorators());
       await pass(app, 2 * TTL_MS);
       work.gate.open();
       await until(app.isFree);
-      expect(await app.onceState()).toBe('done');
+      expect([signal?.aborted, await app.onceState()]).toEqual([false, 'done']);
     });
 
     test('ends on the signal of its atMost', async () => {
