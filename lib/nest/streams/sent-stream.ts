@@ -17,6 +17,8 @@ import { WebProducer } from './web-producer.js';
 /** Undefined unless the result is an unfinished stream. A Response or an iterable is one only if Nest streams it. */
 export function producerOf(result: unknown, route: HandlerCall | undefined): Producer | undefined {
   if (typeof result !== 'object' || result === null) return undefined;
+  // Fast path for the usual result, because every request comes here.
+  if (result.constructor === Object && !(Symbol.asyncIterator in result)) return undefined;
   const isBody = isStreamedBy(route, result);
   const body = isBody && isWebResponse(result) ? result.body : result;
   // A StreamableFile may wrap any value.
