@@ -226,9 +226,14 @@ test('a download on HTTP/1.0, whose end is that of its connection, is reset when
 });
 
 test('a paused download of a Buffer holds no lock, and is completed later', async () => {
-  const app = await start(() => new StreamableFile(Buffer.alloc(40 << 20)), [locked()]);
-  const body = await app.download();
-  expect(app.isFree()).toBe(true);
+  const slow = slowInterceptor();
+  const app = await start(() => new StreamableFile(Buffer.alloc(40 << 20)), [locked(), slow.decorator]);
+  const response = app.download();
+  await slow.reached.opened;
+  const wasFree = app.isFree();
+  slow.resume.open();
+  const body = await response;
+  expect([wasFree, app.isFree()]).toEqual([true, true]);
   await pass(app, 2 * TTL_MS);
   expect([await outcomeOf(body), log.warn]).toEqual(['complete', []]);
 });
@@ -384,7 +389,7 @@ describe('a locked service', () => {
     stream.on('readable', () => undefined).push('all');
     stream.push(null);
     await pass(app, 2 * TTL_MS);
-    expect([app.isFree(), String(stream.read())]).toEqual([true, 'all']);
+    expect([app.isFree(), stream.destroyed, String(stream.read())]).toEqual([true, false, 'all']);
   });
 });
 

@@ -1,6 +1,6 @@
 /** From 12.4 on, Nest streams a `Response`, a generator or another async iterable that an HTTP route returns. */
 import { get, type ServerResponse } from 'node:http';
-import { PassThrough, Readable } from 'node:stream';
+import { Duplex, PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { finished } from 'node:stream/promises';
 import { describe, expect, test } from '@jest/globals';
@@ -715,8 +715,11 @@ if (IS_NEWEST_NEST) {
       return log.warn;
     }
 
-    test('warns once of a streamed iterable', async () => {
-      expect(await warningsOf(() => new Cursor(finishedWork()))).toEqual([
+    test.each([
+      { result: 'iterable', create: () => new Cursor(finishedWork()) },
+      { result: 'Duplex', create: () => Duplex.from(finishedWork().chunks()) },
+    ])('warns once of a streamed $result', async ({ create }) => {
+      expect(await warningsOf(create)).toEqual([
         expect.stringContaining(
           `Chat.answer returned a stream, which is read outside the guarantee of ${name}`,
         ),
