@@ -26,7 +26,7 @@ function captures(text: string, pattern: RegExp): string[] {
 
 /** String literals in `lib` that look like error codes but belong to Node.js, Nest, a server or the environment. */
 const NOT_AN_ERROR_CODE =
-  /^(ERR_|EVENT_LISTENER_|PG_BOSS_|SQS_|TASK_HANDLER_|SCHEDULER?_|(INTERLOCK_URL|INTERLOCK_PREFIX|REDIS_URL|NODE_ENV|MASTER_CHANGE|STRICT_TRANS_TABLES|SUBSTRING_INDEX)$)/;
+  /^(ERR_|ABORT_ERR$|EVENT_LISTENER_|PG_BOSS_|SQS_|TASK_HANDLER_|SCHEDULER?_|(INTERLOCK_URL|INTERLOCK_PREFIX|REDIS_URL|NODE_ENV|MASTER_CHANGE|STRICT_TRANS_TABLES|SUBSTRING_INDEX)$)/;
 
 test('docs/operations/troubleshooting.md indexes exactly the error codes of the library', () => {
   const defined = captures(sources(), /'([A-Z]+(?:_[A-Z]+)+)'/g).filter(

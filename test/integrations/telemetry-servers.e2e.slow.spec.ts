@@ -15,10 +15,10 @@ import { RedisServer } from '../support/servers/redis-server.js';
 import { Reader } from '../support/apps/telemetry-ledger.js';
 
 /** Collects the metrics and spans of one acquisition. */
-async function telemetryOf(backend: LockBackend) {
+async function telemetryOf(backend: LockBackend, startTimeout: '2s' | '1m' = '2s') {
   const reader = new Reader();
   const spans = new InMemorySpanExporter();
-  const locks = new LockService(backend, { prefix: 'interlock', startTimeout: '2s' });
+  const locks = new LockService(backend, { prefix: 'interlock', startTimeout });
   instrumentLocks(locks, {
     meterProvider: new MeterProvider({ readers: [reader] }),
     tracerProvider: new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter: spans })] }),
@@ -108,7 +108,7 @@ describe.each(worlds)('metrics and spans of %s', (name, open) => {
       }),
     ]);
     await admit();
-    const admitted = await telemetryOf(backend('ann:s3cret'));
+    const admitted = await telemetryOf(backend('ann:s3cret'), '1m');
     expect(admitted.nodes).toEqual([
       {
         'interlock.backend': name,

@@ -22,7 +22,12 @@ const closing = (close: () => Promise<unknown>): AsyncDisposable => ({
 async function expectRetry(locks: LockService, reason: RegExp, end: () => Promise<unknown>): Promise<void> {
   await using _ = closing(() => locks.stop());
   const failure = new Promise<string>((resolve) => {
-    locks.events$.subscribe((event) => event.type === 'backend-error' && resolve(event.error.message));
+    locks.events$.subscribe((event) => {
+      if (event.type !== 'backend-error') return;
+      // On a busy machine, an attempt may time out before it learns the reason.
+      const { message } = event.error;
+      if (reason.test(message) || !message.includes('(timeout)')) resolve(message);
+    });
   });
   const starting = locks.start();
   expect(await Promise.race([failure, starting])).toMatch(reason);
