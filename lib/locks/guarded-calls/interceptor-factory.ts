@@ -25,6 +25,7 @@ import { handlerCallOf, isStreamingCall, type HandlerCall } from '../../nest/han
 import { HandlerResponse, disconnectSignal } from '../../nest/handlers/handler-response.js';
 import { recordDeclaration } from '../../nest/discovery/declared-options.js';
 import { withFallback } from '../../nest/tokens/service-fallback.js';
+import { dropEarlierReply } from '../../nest/streams/producer.js';
 import { handlerName, requestKeys, type RequestKey } from './request-keys.js';
 import { warnOfReturnedFunction } from '../../nest/methods/returned-function.js';
 import { nestLogSink } from '../../nest/logging/log-sink.js';
@@ -83,6 +84,7 @@ export function createInterceptor(
       const handler = handlerName(context);
       if (!isObserved(context)) this.warnOnce(unobservedWarning(handler));
       const request = handlerCallOf(context);
+      dropEarlierReply(request);
       const call: GuardedCall = {
         ...describe(request),
         site: handler,

@@ -1,5 +1,4 @@
 /** Holds a lock while a stream that a guarded method has returned is being produced. */
-import { Socket } from 'node:net';
 import { StreamableFile } from '@nestjs/common';
 import { nextTurn } from '../../common/async/native-scheduling.js';
 import { WarnOnce } from '../../common/errors/warn-once.js';
@@ -32,7 +31,7 @@ export function awaitStreamRead(
   if (route && !call.isRepeated && sendsResultOf(route)) producer.sendTo(route);
   const { stream } = producer;
   const isWork = producer.response || result instanceof StreamableFile || isUnobserved;
-  // A duplex stream may be a connection, which outlives the work that has opened it. The next turn shows its use.
+  // A duplex stream may be a connection, which outlives the work that has opened it. It is work if a route sends it.
   const isUndecided = !isWork && Reflect.get(stream, 'writable') === true && !('_transform' in stream);
   // Nothing has been sent yet, so the call can still throw, as it does for an ordinary result.
   if ((isUndecided || isWebResponse(result)) && call.options.onLost === 'throw' && lossOf(lease)) return;
@@ -48,14 +47,9 @@ export function awaitStreamRead(
       new StreamWatcher(producer, running, isBody, () => resolve(announce(released))).start();
     });
   if (!isUndecided) return watch();
-  const isKept = nextTurn().then(() => producer.response !== undefined || isChildOutput(stream));
-  announce(isKept.then((kept) => kept || released));
-  return isKept.then((kept) => (kept ? watch() : undefined));
-}
-
-/** A socket without an address or a write. A connection to a socket file looks the same until it is used. */
-function isChildOutput(stream: object): boolean {
-  return stream instanceof Socket && !stream.pending && !stream.remotePort && !stream.bytesWritten;
+  const isSent = nextTurn().then(() => producer.response !== undefined);
+  announce(isSent.then((sent) => sent || released));
+  return isSent.then((sent) => (sent ? watch() : undefined));
 }
 
 /** Warns if Nest streams a result that no guard can follow. A Response does not show whether its body is complete. */

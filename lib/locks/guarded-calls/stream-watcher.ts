@@ -1,5 +1,4 @@
 import { AsyncResource } from 'node:async_hooks';
-import { Socket } from 'node:net';
 import { forgetAbort, onceAborted } from '../../common/async/abort.js';
 import { LockError, quote } from '../../common/errors/errors.js';
 import type { Timer } from '../../common/time/clock.js';
@@ -129,9 +128,7 @@ export class StreamWatcher {
     // A reply may be cut off without making the work fail, unless no code of the handler has run.
     const isUnstarted = isUnread && call.request && isGenerator(call.request.method);
     const isReply = !isUnstarted && (call.request ?? producer.response) !== undefined;
-    // A child process or a connection goes on without its reader.
-    const mayBeLeft = isReply || producer.stream instanceof Socket;
-    if (end !== 'complete' && !(mayBeLeft && (end === 'left' || isAborted))) held?.observer?.onIncomplete();
+    if (end !== 'complete' && !(isReply && (end === 'left' || isAborted))) held?.observer?.onIncomplete();
     else if (isUnread && isGenerator(producer.stream) && hasLeft)
       held?.observer?.ifDone(() =>
         context.log.warn(

@@ -1,5 +1,4 @@
 import { errorMonitor } from 'node:events';
-import { Socket } from 'node:net';
 import { finished, type Readable } from 'node:stream';
 import { cutOff, isFull, isOpen } from '../handlers/handler-response.js';
 import { bindProducer, hasProducedAll, responsesFedBy, sentBytesOf } from '../internals/node-stream.js';
@@ -16,8 +15,6 @@ export class NodeProducer extends Producer<Readable> {
     if (stream.destroyed) return stream.closed === false ? 'working' : 'unread';
     if (this.isImitation && isOpen(response) && response.headersSent)
       return isFull(response) ? 'stalled' : 'working';
-    // A socket that is written to has turned out to be a connection.
-    if (!response && stream instanceof Socket && stream.bytesWritten > 0) return 'unread';
     if (stream.readableFlowing) return 'working';
     if (stream.listenerCount('data') + stream.listenerCount('readable') === 0) return 'unread';
     return stream.readableLength > 0 || hasProducedAll(stream) ? 'stalled' : 'working';

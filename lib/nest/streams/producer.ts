@@ -16,6 +16,15 @@ export type Enter = (step: () => unknown) => unknown;
 /** By stream. All guards of a stream, and its boundary, share one producer. */
 export const producers = new WeakMap<object, Producer>();
 
+/** By response, the last stream that its handler has returned. */
+const replies = new WeakMap<object, Producer>();
+
+/** Call when an interceptor subscribes to the handler. If that is a retry, no reader is coming for the earlier stream. */
+export function dropEarlierReply(call: HandlerCall): void {
+  const producer = replies.get(rawResponseOf(call) ?? call);
+  if (producer?.state === 'unread') producer.response = undefined;
+}
+
 /** Tells the errors with which Node.js closes a stream whose reader has stopped from real failures. */
 export function endByError(error: unknown): StreamEnd {
   const { code } = Object(error) as NodeJS.ErrnoException;
@@ -49,6 +58,7 @@ export abstract class Producer<Stream extends object = object> {
   /** An iterable may serve several requests, so one that nothing follows takes the newest response. */
   sendTo(call: HandlerCall): void {
     if (!this.response || !this.isObserved) this.response = rawResponseOf(call);
+    if (this.response) replies.set(this.response, this);
   }
 
   /**

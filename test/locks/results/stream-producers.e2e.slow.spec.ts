@@ -12,12 +12,13 @@ import { describe, expect, test } from '@jest/globals';
 import { Injectable, StreamableFile } from '@nestjs/common';
 import { Minipass } from 'minipass';
 import { currentLease, Locked, OncePerKey } from 'nestjs-interlock';
-import { map, mergeMap } from 'rxjs';
+import { map, mergeMap, retry } from 'rxjs';
 import { turns } from '../../support/apps/guarded-app.js';
 import { recordLog } from '../../support/apps/log-recorder.js';
 import { IS_NEWEST_NEST, PLATFORMS } from '../../support/apps/platforms.js';
 import { Gate, until } from '../../support/gate.js';
 import {
+  finishedWork,
   intercepted,
   locked,
   lockInterceptor,
@@ -259,6 +260,27 @@ test('a stream that an interceptor replaces is closed after one TTL, and its rep
   expect([dropped.destroyed, await content]).toEqual([true, 'one, two']);
 });
 
+test.each([
+  { name: '@Locked', guard: locked },
+  { name: 'LockInterceptor', guard: lockInterceptor },
+])('a retry gets the lock that $name has kept for the dropped stream', async ({ guard }) => {
+  let attempts = 0;
+  const reject = (value: unknown): unknown =>
+    attempts > 1 ? value : Promise.reject(new Error('The audit has failed.'));
+  const retrying = intercepted((_, next) =>
+    next.handle().pipe(
+      mergeMap(async (value) => reject(value)),
+      retry(1),
+    ),
+  );
+  const run = () => (attempts++, asFile(readableOf(finishedWork())));
+  const app = await start(run, [retrying, guard()]);
+  const content = app.download().then(text);
+  await until(() => attempts > 0);
+  await pass(app, TTL_MS);
+  expect(await content).toBe('one, two');
+});
+
 describe('a locked service', () => {
   describe.each(NODE_STREAMS)('that returns $result to a route', ({ create }) => {
     test.each(IS_NEWEST_NEST ? ['in a file', 'as it is'] : ['in a file'])(
@@ -285,43 +307,27 @@ describe('a locked service', () => {
     );
   });
 
-  test('keeps its lock while its caller reads the output of a child process', async () => {
-    const [work, app] = [new Work(), await startWithService(() => undefined)];
-    const content = text(await app.exports.create(() => outputOf(work)));
-    await pass(app, 3_000);
-    expect(app.isFree()).toBe(false);
-    work.gate.open();
-    expect(await content).toBe('one, two');
-    await until(app.isFree);
-  });
-
   test('keeps no lock for a Duplex that no route returns, not even against wait: 0', async () => {
     const { exports, locks } = await startWithService(() => undefined);
     (await exports.create(() => duplexOf(new Work()))).resume();
     expect(await locks.using('k', { wait: 0 }, () => 'ran')).toBe('ran');
   });
 
-  test.each([0, 500])(
-    'is done with a connection to a socket file that is written to after %d ms',
-    async (ms) => {
-      const app = await startWithService(() => undefined);
-      const folder = await mkdtemp(join(tmpdir(), 'interlock-'));
-      await using server = createServer((socket) => socket.resume()).listen(join(folder, 'socket'));
-      const socket = connect(server.address() as string);
-      try {
-        await once(socket, 'connect');
-        (await app.exports.once(() => socket)).resume();
-        if (ms > 0) await turns().then(() => app.clock.advance(ms));
-        socket.write('PING');
-        if (ms > 0) await app.clock.advance(1_000 - ms);
-        await until(app.isFree);
-        expect(await app.onceState()).toBe('done');
-      } finally {
-        socket.destroy();
-        await rm(folder, { recursive: true });
-      }
-    },
-  );
+  test('keeps no lock for a connection to a socket file, and is done with it', async () => {
+    const app = await startWithService(() => undefined);
+    const folder = await mkdtemp(join(tmpdir(), 'interlock-'));
+    await using server = createServer((socket) => socket.resume()).listen(join(folder, 'socket'));
+    const socket = connect(server.address() as string);
+    try {
+      await once(socket, 'connect');
+      (await app.exports.once(() => socket)).resume();
+      await until(app.isFree);
+      expect(await app.onceState()).toBe('done');
+    } finally {
+      socket.destroy();
+      await rm(folder, { recursive: true });
+    }
+  });
 
   test('is done if its caller stops reading the output of a child process', async () => {
     const [work, app] = [new Work(), await startWithService(() => undefined)];
