@@ -40,6 +40,11 @@ export function failedResult(reason: unknown): Promise<never> {
 export interface ContendedBatching {
   /** While false, the batches receive only the entries that `tryBatch` would. */
   readonly batchesContendedKeys: boolean;
+  /**
+   * Set if a batch is cheap and needs no connection of its own. Requests then share batches while more than this many
+   * are outstanding, instead of `maxConcurrency`.
+   */
+  readonly batchesAbove?: number;
   /** Replaces `tryBatch`, and has its contract for failures. No entry may wait for another transaction. */
   tryContendedBatch(entries: readonly ContendedEntry[]): Promise<ContendedResults>;
 }

@@ -126,7 +126,7 @@ export class RequestLimiter {
     const { groupCommit } = this;
     if (!groupCommit || this.isUnresponsive) return undefined;
     const demand = this.inFlight + groupCommit.savedSlots + this.waiting;
-    const isWanted = groupCommit.isOpen || demand > this.capacity;
+    const isWanted = groupCommit.isOpen || demand > (groupCommit.threshold ?? this.capacity);
     return isWanted && request.isBatchable?.(groupCommit) ? groupCommit : undefined;
   }
 

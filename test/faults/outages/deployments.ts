@@ -3,6 +3,7 @@ import { Cluster, Redis } from 'ioredis';
 import type { LockBackend } from 'nestjs-interlock';
 import { mongodb } from 'nestjs-interlock/mongodb';
 import { redis } from 'nestjs-interlock/redis';
+import { forceBatches } from '../../support/backends/batches.js';
 import { redirectMembers } from '../../support/network/mongodb-protocol.js';
 import { EtcdCluster, EtcdServer } from '../../support/servers/etcd-server.js';
 import { MariadbServer } from '../../support/servers/mariadb-server.js';
@@ -91,6 +92,15 @@ export const DEPLOYMENTS: Readonly<Record<ServerName, () => Promise<Deployment>>
   async redis() {
     const supplied = [CLIENTS['an ioredis client'], CLIENTS['a node-redis client']];
     return byUrl(await RedisServer.start(), ALL, CLIENTS['a Redis URL'], ...supplied);
+  },
+
+  async 'redis-batched'() {
+    const batched =
+      (connect: Connect): Connect =>
+      async (url) =>
+        forceBatches(await connect(url));
+    const supplied = [CLIENTS['an ioredis client'], CLIENTS['a node-redis client']].map(batched);
+    return byUrl(await RedisServer.start(), ALL, batched(CLIENTS['a Redis URL']), ...supplied);
   },
 
   async redlock() {

@@ -4,6 +4,7 @@ export const SERVER_NAMES = [
   'mongodb-replica-set',
   'redlock',
   'etcd-cluster',
+  'redis-batched',
   'redis-sentinel',
   'zookeeper-ensemble',
   'redis-cluster',

@@ -62,6 +62,8 @@ export interface Plan {
   readonly turnsMs: number;
   /** Whether the backend accepts batches, which form only above `maxConcurrency`. */
   readonly groupCommit: boolean;
+  /** Whether they form at any load instead, as on Redis. */
+  readonly batchesEarly?: boolean;
   /** The probability that the server skips a batch entry that it could apply. */
   readonly skippedEntries: number;
 }
@@ -116,7 +118,7 @@ export function planOf(seed: number): Plan {
   const disablesHandoff = random.chance(plan.directHandoff ? 0.85 : 0.6) || hasEvictions;
   const turnsMs = disablesHandoff ? 0 : random.pick([5, 30, 100]);
   const batching = { groupCommit: random.chance(0.6), skippedEntries: random.pick([0, 0.1, 0.5]) };
-  const drawn = { ...plan, ...contention, turnsMs, ...batching };
+  const drawn = { ...plan, ...contention, turnsMs, ...batching, batchesEarly: plan.seed % 3 === 0 };
   return hasFaults && server === 'plain' && random.chance(0.25) ? withCrash(drawn, random) : drawn;
 }
 

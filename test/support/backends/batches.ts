@@ -129,3 +129,41 @@ export function countBatches(backend: LockBackend & Partial<ContendedBatching>):
   else backend.tryBatch = (entries) => count(send(entries));
   return counts;
 }
+
+let companions = 0;
+
+/**
+ * Makes a Redis backend send every exclusive claim and release in a batch, however few requests are outstanding. Each
+ * gets a companion, because the script runs a lone request as it would outside a batch.
+ */
+export function forceBatches(inner: LockBackend): LockBackend {
+  const backend = inner as LockBackend & ContendedBatching & KeyBatching;
+  const [claimSingly, releaseSingly] = [backend.claim.bind(backend), backend.release.bind(backend)];
+  const send = backend.tryContendedBatch.bind(backend);
+  const companionOf = (claim: Claim): Claim => ({ ...claim, key: `${claim.key}~companion${companions++}` });
+  const claim: LockBackend['claim'] = async (wanted) => {
+    if (wanted.mode !== 'exclusive') return claimSingly(wanted);
+    const [companion, own] = await send(
+      [companionOf(wanted), wanted].map((one) => ({ type: 'claim', claim: one })),
+    );
+    void Promise.resolve(companion)
+      .then((result) => (typeof result === 'object' && isGrant(result) ? releaseSingly(result) : undefined))
+      .catch(() => undefined);
+    const result = await own;
+    return typeof result === 'object' ? result : claimSingly(wanted);
+  };
+  const release: LockBackend['release'] = async (grant, lingerMs = 0, followed) => {
+    if (grant.claim.mode !== 'exclusive' || lingerMs > 0) return releaseSingly(grant, lingerMs, followed);
+    const grants = [{ ...grant, claim: companionOf(grant.claim) }, grant];
+    const [, own] = await send(grants.map((one) => ({ type: 'release', grant: one })));
+    return (await own) === 'released' ? 'released' : releaseSingly(grant);
+  };
+  const batches = {
+    tryContendedBatch: send,
+    tryBatch: backend.tryBatch?.bind(backend),
+    tryKeyBatch: backend.tryKeyBatch.bind(backend),
+  };
+  return Object.defineProperty(Object.assign(backend, { claim, release }, batches), 'batchesAbove', {
+    value: 0,
+  });
+}

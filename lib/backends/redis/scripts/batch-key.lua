@@ -3,20 +3,12 @@
 --
 -- KEYS[1]  lock
 -- KEYS[2]  last fencing token of the prefix
--- ARGV[1]  the owners to release, separated by spaces
--- ARGV[2…] five arguments per run of claims: those of claim.lua, but with several owners, and '' without a lockDelay
---
--- Returns the reply of release.lua or claim.lua per request, or 0 if it failed. An error must not fail the script, which
--- would hide the effect of the earlier requests.
+-- ARGV and the reply are those of apply-runs.lua.
 local call = redis.call
 local key = KEYS[1]
 
-local function release(ARGV)
-  include('release')
-end
-
-local function claim(ARGV)
-  include('claim')
+local function keysOf()
+  return KEYS
 end
 
 include('state')
@@ -80,22 +72,4 @@ local function claimTogether(owners, ttl, request, _, keyTtl)
   end
 end
 
-local function applyRun(together, single, names, ...)
-  local owners, before = {}, #replies
-  for owner in string.gmatch(names, '[^ ]+') do
-    owners[#owners + 1] = owner
-  end
-  if #owners > 1 then
-    pcall(together, owners, ...)
-  end
-  for i = #replies - before + 1, #owners do
-    local isDone, reply = pcall(single, { owners[i], ... })
-    replies[before + i] = isDone and not (type(reply) == 'table' and reply.err) and reply or 0
-  end
-end
-
-applyRun(releaseTogether, release, ARGV[1])
-for at = 2, #ARGV, 5 do
-  applyRun(claimTogether, claim, ARGV[at], ARGV[at + 1], ARGV[at + 2], ARGV[at + 3], ARGV[at + 4] ~= '' and ARGV[at + 4] or nil)
-end
-return replies
+include('apply-runs')

@@ -13,7 +13,7 @@
 -- Returns the fencing token (prefixed with 't' if new and clock-based), 0 if the owner was abandoned, or { holder or
 -- '', retry delay in ms, waiters ahead, server time at which the queue entry expires, if any }.
 local call = redis.call
-local key, owner, ttl, request = KEYS[1], ARGV[1], ARGV[2], ARGV[3]
+local key, owner, ttl, request, keyTtl = KEYS[1], ARGV[1], ARGV[2], ARGV[3], ARGV[5]
 
 -- Fast path without closures: exclusive (101 is 'e'), free and no waiters.
 local free = string.byte(request) == 101
@@ -47,7 +47,8 @@ if not free then
     if left <= delay then
       holder = ''
     elseif string.sub(value, 1, #owner + 1) == owner .. '|' then
-      call('SET', key, owner .. '|' .. ttl .. '|' .. fence .. '|E' .. string.sub(request, 2), 'PX', ARGV[5] or ttl)
+      request = 'E' .. string.sub(request, 2)
+      include('store-lock')
       return tonumber(fence)
     end
   end
@@ -55,8 +56,8 @@ if not free then
   local anyRemoved = purge()
 
   if holds(owner) then
-    extendGroup(ARGV[5] or ttl)
-    call('ZADD', held, now + (ARGV[5] or ttl), owner)
+    extendGroup(keyTtl or ttl)
+    call('ZADD', held, now + (keyTtl or ttl), owner)
     call('HSET', group, '#seen', now)
     return tonumber(string.match(call('HGET', group, owner), '^%d+|%d+|(%d+)'))
   end
@@ -89,7 +90,7 @@ if not free then
       include('add-holders')
 
       joinGroup = function(fence)
-        addHolders({ owner }, fence, request, ARGV[5] or ttl, mode, used)
+        addHolders({ owner }, fence, request, keyTtl or ttl, mode, used)
         if anyRemoved then
           wake()
         end
@@ -153,6 +154,6 @@ else
   if not free then
     request = 'E' .. string.sub(request, 2)
   end
-  call('SET', key, owner .. '|' .. ttl .. '|' .. fence .. '|' .. request, 'PX', ARGV[5] or ttl)
+  include('store-lock')
 end
 return fenceReply

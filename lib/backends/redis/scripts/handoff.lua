@@ -34,8 +34,8 @@ local function handOff(alive)
 
   local receivers = redis.pcall('PUBLISH', channel, '=' .. fence .. '|' .. aliveUntil .. '|' .. owner)
   if type(receivers) == 'number' and receivers > 0 then
-    local request = (alive[3] and '|E|=' or '|e|=') .. ttl .. '=' .. channel
-    call('SET', key, owner .. '|' .. ttl .. '|' .. fence .. request, 'PX', ttl)
+    local request, keyTtl = (alive[3] and 'E|=' or 'e|=') .. ttl .. '=' .. channel, nil
+    include('store-lock')
     return true
   end
   call('ZADD', queue, ticket, head)

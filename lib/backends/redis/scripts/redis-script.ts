@@ -6,6 +6,8 @@ import { scripts } from './scripts.generated.js';
 const fragments = new Map<string, string>([
   ['state', scripts.state],
   ['fence', scripts.fence],
+  ['store-lock', scripts.storeLock],
+  ['apply-runs', scripts.applyRuns],
   ['check-owner', scripts.checkOwner],
   ['release-lock', scripts.releaseLock],
   ['handoff', scripts.handoff],
@@ -53,6 +55,7 @@ export class RedisScript {
 export const claimScript = new RedisScript(scripts.claim);
 export const releaseScript = new RedisScript(scripts.release);
 export const releaseAndClaimScript = new RedisScript(scripts.releaseAndClaim);
+export const batchScript = new RedisScript(scripts.batch);
 export const batchKeyScript = new RedisScript(scripts.batchKey);
 export const reserveScript = new RedisScript(scripts.reserve);
 export const renewScript = new RedisScript(scripts.renew);
@@ -71,6 +74,7 @@ export const allScripts: readonly RedisScript[] = [
   claimScript,
   releaseScript,
   releaseAndClaimScript,
+  batchScript,
   batchKeyScript,
   reserveScript,
   renewScript,

@@ -28,11 +28,11 @@ if head and head == entry or isHolder and not head and call('EXISTS', key .. ':g
 
   include('fence')
 
-  local request = ARGV[4]
+  local owner, ttl, request, keyTtl = ARGV[2], ARGV[3], ARGV[4], ARGV[6]
   if others then
     request = 'E' .. string.sub(request, 2)
   end
-  call('SET', key, ARGV[2] .. '|' .. ARGV[3] .. '|' .. fence .. '|' .. request, 'PX', ARGV[6] or ARGV[3])
+  include('store-lock')
   if others then
     call('ZREM', key .. ':line', entry)
     call('ZREM', key .. ':beat', entry)

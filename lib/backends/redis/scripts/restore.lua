@@ -48,7 +48,8 @@ elseif call('ZSCORE', held, owner) then
 end
 
 if mode == 'e' then
-  call('SET', key, owner .. '|' .. ARGV[2] .. '|' .. fence .. '|E' .. string.sub(request, 2), 'PX', ARGV[4])
+  local ttl, request, keyTtl = ARGV[2], 'E' .. string.sub(request, 2), ARGV[4]
+  include('store-lock')
 else
   usage = currentUsage()
   addHolders({ owner }, fence, request, ARGV[4], usage.mode, usage.used)

@@ -1,4 +1,4 @@
-/** Encodes the requests for one lock as the arguments of scripts/batch-key.lua. */
+/** Encodes the requests of a batch as the arguments of scripts/apply-runs.lua. */
 import type { ContendedEntry } from '../../../spi/contended-batch.js';
 import type { Claim } from '../../../spi/lock-backend.js';
 import type { ClaimFormat } from './claim-format.js';
@@ -7,7 +7,7 @@ import type { ClaimFormat } from './claim-format.js';
 export const KEY_BATCH_SIZE = 32;
 
 /** @param entries releases, and then claims */
-export function keyBatchArguments(entries: readonly ContendedEntry[], format: ClaimFormat): string[] {
+export function batchArguments(entries: readonly ContendedEntry[], format: ClaimFormat): string[] {
   const released: string[] = [];
   const runs: { readonly claim: Claim; owners: string }[] = [];
   for (const entry of entries) {
@@ -30,11 +30,11 @@ export function keyBatchArguments(entries: readonly ContendedEntry[], format: Cl
 
 function haveSameTerms(a: Claim, b: Claim): boolean {
   return (
-    a.mode !== 'exclusive' &&
     a.mode === b.mode &&
     a.take === b.take &&
     a.of === b.of &&
     a.ttlMs === b.ttlMs &&
-    a.queue === b.queue
+    a.queue === b.queue &&
+    a.firm === b.firm
   );
 }
