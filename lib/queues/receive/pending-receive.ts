@@ -27,6 +27,8 @@ export class PendingReceive implements Link<PendingReceive> {
   round = 0;
   /** Whether the server has reported the queue as empty. */
   sawEmptyQueue = false;
+  /** Whether the server has worked off a backlog ahead of it, of expired messages or earlier receives, since its last timeout. */
+  hasAdvanced = false;
   /** Whether the next response ends the wait, even if it is empty. */
   isLastPoll: boolean;
   timer: Timer | undefined;

@@ -319,7 +319,10 @@ export class QueueReceiver {
     this.reporter.clear();
     if (isIdle) this.poller.watch(this.queue.name, this, this.queue.pollIntervalMs);
     else this.poller.unwatch(this.queue.name);
-    if (more || taken.length >= wanted) return void this.round++;
+    if (more || taken.length >= wanted) {
+      for (const receive of this.receives.toArray()) receive.hasAdvanced = true;
+      return void this.round++;
+    }
     for (const receive of polled) {
       receive.sawEmptyQueue = true;
       if (receive.isLastPoll) receive.complete([]);
@@ -351,10 +354,19 @@ export class QueueReceiver {
   private onTimeout(receive: PendingReceive): void {
     const { lastFailure } = this;
     if (receive.sawEmptyQueue && !lastFailure) return receive.complete([]);
-    if (receive.isLastPoll || lastFailure) return receive.fail(this.receiveError(lastFailure));
-    // the wait was shorter than a round trip, or the response has not been read yet
-    receive.isLastPoll = true;
-    this.startTimeout(receive, Math.max(GRACE_MS, this.context.calls.limitMs - receive.options.waitMs));
+    if (lastFailure) return receive.fail(this.receiveError(lastFailure));
+    const { waitMs } = receive.options;
+    const { limitMs } = this.context.calls;
+    if (!receive.isLastPoll) {
+      // the wait was shorter than a round trip, or the response has not been read yet
+      receive.isLastPoll = true;
+      return this.startTimeout(receive, Math.max(GRACE_MS, limitMs - waitMs));
+    }
+    if (!receive.hasAdvanced) return receive.fail(this.receiveError(undefined));
+    if (waitMs > 0) return receive.complete([]);
+    // Without a wait, an empty result means that the queue has no message, so a loop that drains it would end too early.
+    receive.hasAdvanced = false;
+    this.startTimeout(receive, 2 * limitMs);
   }
 
   private receiveError(outcome: Outcome<unknown> | undefined): Error {

@@ -1,0 +1,52 @@
+import { expect, it, jest } from '@jest/globals';
+import { MemoryQueueStore } from '../../lib/queues/stores/memory/memory-queue-store.js';
+import { HandlerApps } from '../support/apps/handler-app.js';
+
+const apps = new HandlerApps();
+const ROUND_TRIP_MS = 100;
+
+/**
+ * Delays each receive by a round trip. The first `backlog` ones end at their work limit, as when a server clears expired
+ * messages.
+ */
+function distantServer(backlog: number) {
+  const receive = Reflect.get(MemoryQueueStore.prototype, 'receive');
+  const spy = jest.spyOn(MemoryQueueStore.prototype, 'receive');
+  const delayed: MemoryQueueStore['receive'] = async function (this: MemoryQueueStore, id, queue, request) {
+    await apps.sleep(ROUND_TRIP_MS);
+    if (backlog-- <= 0) return receive.call(this, id, queue, request);
+    return { ...(await receive.call(this, id, queue, { ...request, take: 0 })), more: true };
+  };
+  return spy.mockImplementation(delayed);
+}
+
+it('takes the message behind a backlog that the server needs long to clear', async () => {
+  const { queues } = await apps.start();
+  await queues.push('q', 'fresh');
+  distantServer(100);
+  expect(await apps.finish(queues.take('q'))).toMatchObject({ data: 'fresh' });
+});
+
+it.each([100, 3_000])('ends a wait of %d ms behind a backlog without a message', async (wait) => {
+  const { queues } = await apps.start();
+  distantServer(Infinity);
+  expect(await apps.finish(queues.take('q', { wait }))).toBeNull();
+});
+
+it('reports a server that stops responding while it clears a backlog', async () => {
+  const { queues } = await apps.start();
+  const server = distantServer(Infinity);
+  const taken = queues.take('q');
+  void apps.sleep(5_000).then(() => server.mockReturnValue(Promise.withResolvers<never>().promise));
+  await expect(apps.finish(taken)).rejects.toMatchObject({ name: 'LockUnavailableError' });
+});
+
+it('serves more concurrent takes than fit into the requests of one timeout', async () => {
+  const { queues } = await apps.start();
+  const messages = Array.from({ length: 40 }, (_, data) => ({ data }));
+  await queues.pushAll('q', messages);
+  distantServer(0);
+  // takes with different visibility timeouts do not share a request
+  const takes = messages.map(({ data }) => queues.take('q', { visibility: 60_000 + data }));
+  expect(await apps.finish(Promise.all(takes))).toMatchObject(messages);
+});
