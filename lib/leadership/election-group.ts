@@ -4,10 +4,9 @@ import { errorMessage } from '../common/errors/errors.js';
 import type { RootClock } from '../common/async/root-context.js';
 import { detached } from '../core/context/scope-storage.js';
 import { Candidate, type ElectionHost, type ElectionCallbacks } from './candidate.js';
-import { LeaderWatcher, type Leader } from './leader-watcher.js';
+import type { Leader, LeaderWatcher } from './leader-watcher.js';
 import { leaderKey, parseLeaderOwner, type ResolvedElection } from './leadership-settings.js';
 import type { Leadership, Term } from './term.js';
-import type { LockSnapshot } from '../spi/lock-backend.js';
 import { serializable } from '../common/json/serializable.js';
 import { describeError } from '../common/errors/describe-error.js';
 import { finishedWithin } from '../common/time/timeouts.js';
@@ -29,7 +28,6 @@ export interface GroupHost extends ElectionHost, SupervisorHost {
 
 /** Dispatches election results to the leader watcher, waiters and listeners. Has at most one candidate. */
 export class ElectionGroup implements ElectionCallbacks {
-  readonly watcher: LeaderWatcher;
   readonly work = new GroupWork();
   candidate: Candidate | undefined;
   /** Listeners are called concurrently, so one that fails or hangs does not delay the others. */
@@ -44,10 +42,9 @@ export class ElectionGroup implements ElectionCallbacks {
     readonly name: string,
     private readonly host: GroupHost,
     readonly election: ResolvedElection,
+    private readonly watcher: LeaderWatcher,
   ) {
-    const inspect = (key: string): Promise<LockSnapshot | null> => host.inspect(key);
-    this.watcher = new LeaderWatcher(name, host.rootClock, inspect, election.retryMs);
-    this.resignations = new FailureResignations(host.clock, this.watcher);
+    this.resignations = new FailureResignations(host.clock, watcher);
     this.timers = new StoppedTimerMonitor(
       host,
       this.work,
@@ -111,7 +108,6 @@ export class ElectionGroup implements ElectionCallbacks {
   /** Call after the last term. */
   close(): void {
     this.resignations.stopWatching();
-    this.watcher.close();
     for (const supervisor of this.onElected) supervisor.recover();
   }
 

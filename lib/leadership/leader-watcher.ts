@@ -38,6 +38,8 @@ export class LeaderWatcher {
     private readonly clock: Clock,
     private readonly inspect: (key: string) => Promise<LockSnapshot | null>,
     retryMs: number,
+    /** Called when the last subscriber or read has ended. */
+    private readonly onUnused: () => void,
   ) {
     this.pollMs = Math.max(MIN_POLL_MS, retryMs);
     this.loop = new PollLoop({ clock, poll: () => this.poll() });
@@ -50,7 +52,9 @@ export class LeaderWatcher {
       return () => {
         this.subscribers.delete(subscriber);
         this.awaitingFirstValue.delete(subscriber);
-        if (this.subscribers.size === 0) this.loop.cancel();
+        if (this.subscribers.size > 0) return;
+        this.loop.cancel();
+        if (!this.pendingRead) this.onUnused();
       };
     });
   }
@@ -91,6 +95,7 @@ export class LeaderWatcher {
       return leader;
     } finally {
       this.pendingRead = undefined;
+      if (this.subscribers.size === 0) this.onUnused();
     }
   }
 

@@ -16,7 +16,7 @@ import { Elections } from './elections.js';
 import type { ElectionListener, ElectionGroup } from './election-group.js';
 import { checkOnFollower, LeaderRunner, notLeader, type OnFollower } from './leader-runner.js';
 import type { Leader } from './leader-watcher.js';
-import { DEFAULT_GROUP, type LeadershipSettings } from './leadership-settings.js';
+import { checkGroup, DEFAULT_GROUP, type LeadershipSettings } from './leadership-settings.js';
 import { leaderServiceToken } from './leader.tokens.js';
 import type { Leadership } from './term.js';
 import { runStorage } from '../nest/methods/run-storage.js';
@@ -150,7 +150,7 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
    * @throws LockUnavailableError if the server does not respond
    */
   whoLeads(group: string = DEFAULT_GROUP): Promise<Leader | null> {
-    return this.elections.group(group).watcher.read();
+    return this.elections.watcher(group).read();
   }
 
   /**
@@ -158,8 +158,9 @@ export class LeaderService implements OnApplicationBootstrap, OnModuleDestroy {
    * interval. Emits no updates while the server is unresponsive.
    */
   leader$(group: string = DEFAULT_GROUP): Observable<Leader | null> {
-    const { watcher } = this.elections.group(group);
-    const changes = defer(() => (this.elections.closed.aborted ? EMPTY : watcher.changes));
+    checkGroup(group);
+    const { elections } = this;
+    const changes = defer(() => (elections.closed.aborted ? EMPTY : elections.watcher(group).changes));
     return safeStream(changes, (error) => {
       this.logger.warn(`A listener of leader$ threw and remains subscribed: ${describeError(error).error}`);
       emitHandlerFailure(this.context, { kind: 'leader-listener', site: 'leader$', error });
