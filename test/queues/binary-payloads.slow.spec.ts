@@ -6,17 +6,47 @@ import type { ResolvedQueue } from '../../lib/queues/input/queue-settings.js';
 const messageOf = (data: unknown): string => createMessage('id', data, undefined, {} as ResolvedQueue).data;
 
 describe.each([
-  ['a message', messageOf],
-  ['a signal or stored job', (data: unknown) => losslessJson(data, 65_536, 'Refused')],
-])('the payload of %s', (_, serialize) => {
+  ['a message', messageOf, 1_000_000],
+  ['a signal or stored job', (data: unknown) => losslessJson(data, 65_536, 'Refused'), 65_536],
+])('the payload of %s', (_, serialize, limit) => {
   it.each<[string, unknown]>([
     ['a Buffer', Buffer.alloc(2_000_000)],
     ['a nested typed array', { files: [{ content: new Uint8Array(2_000_000) }] }],
     ['many Buffers', Array.from({ length: 100 }, () => Buffer.alloc(20_000))],
+    ['a string', { text: 'x'.repeat(2_000_000) }],
+    ['the name of a property', { ['x'.repeat(2_000_000)]: 1 }],
+    ['a sparse array', Object.assign([], { length: 2_000_000 })],
+    ['the result of toJSON', { toJSON: () => ({ file: Buffer.alloc(2_000_000) }) }],
   ])('is refused before it is serialized if %s is too large', (_name, data) => {
     using stringify = jest.spyOn(JSON, 'stringify');
-    expect(() => serialize(data)).toThrow(/binary data .*over the limit/);
+    expect(() => serialize(data)).toThrow(/over the limit/);
     expect(stringify.mock.calls.length).toBe(0);
+  });
+
+  it('is read only up to the limit if its entities share a relation', () => {
+    let reads = 0;
+    const shop = {
+      get catalog(): string {
+        reads++;
+        return 'x'.repeat(1_000);
+      },
+    };
+    const orders = Array.from({ length: 20_000 }, (_order, id) => ({ id, shop }));
+    expect(() => serialize(orders)).toThrow(/over the limit/);
+    expect(reads).toBeLessThanOrEqual(limit / 1_000 + 1);
+  });
+
+  it.each<[string, unknown]>([
+    ['plain values', { list: [1, null, true, '', [], {}], omitted: undefined, '': 0 }],
+    ['a boxed string', Object('text')],
+    ['raw JSON', Reflect.apply(Reflect.get(JSON, 'rawJSON'), JSON, ['1'])],
+    ['what toJSON omits', { hidden: { content: 'x'.repeat(100), toJSON: () => undefined } }],
+    ['a Date', new Date(0)],
+  ])('may reach the limit exactly with %s', (_name, part) => {
+    const padded = (length: number) => [part, part, 'x'.repeat(length)];
+    const room = limit - JSON.stringify(padded(0)).length;
+    expect(serialize(padded(room)).length).toBe(limit);
+    expect(() => serialize(padded(room + 1))).toThrow(/over the limit/);
   });
 
   it('may hold a large Buffer that its toJSON omits', () => {
@@ -25,7 +55,9 @@ describe.each([
 
   it('is reported as circular, however often it refers to itself', () => {
     const data: Record<string, unknown> = {};
-    expect(() => serialize(Object.assign(data, { left: data, right: data }))).toThrow(/circular/);
+    expect(() =>
+      serialize(Object.assign(data, { text: 'x'.repeat(20_000), left: data, right: data })),
+    ).toThrow(/circular/);
   });
 });
 

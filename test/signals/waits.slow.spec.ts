@@ -173,7 +173,7 @@ describe('validation', () => {
     ['bytes', { file: Buffer.from('x') }, '"data.file" is a Buffer'],
     ['a date that is none', [new Date(NaN)], '"data[0]" is an invalid Date'],
     ['a circle', loop, 'circular structure'],
-    ['more than 64 KiB', 'é'.repeat(40_000), 'it is 80002 bytes of JSON, over the limit of 65536'],
+    ['more than 64 KiB', 'é'.repeat(40_000), 'it is over the limit of 65536 bytes of JSON'],
   ])('rejects %s as data', async (_what, data, why) => {
     const { signals } = await withManualClock();
     await expect(signals.broadcast('x', data)).rejects.toMatchObject({

@@ -1,4 +1,4 @@
-import { expect, it } from '@jest/globals';
+import { expect, it, jest } from '@jest/globals';
 import { explain } from '../records/state/run-reasons.js';
 import { decideEnding, type EndedRun, type RunExit } from './ending-rule.js';
 
@@ -52,4 +52,14 @@ it.each<[string, Partial<EndedRun>, RunExit, string]>([
   const retry = retryInMs !== undefined && `retry:${retryInMs}`;
   const words = [outcome, reason, retry, needsReport && 'failure', retainsClaim && 'retained'];
   expect(words.filter(Boolean).join(' ')).toBe(expected);
+});
+
+it.each<[string, unknown]>([
+  ['a string', 'x'.repeat(2_000)],
+  ['a Buffer', { file: Buffer.alloc(2_000) }],
+])('drops a result without serializing it if %s is too large', (_name, result) => {
+  using stringify = jest.spyOn(JSON, 'stringify');
+  const ending = decideEnding(RUN, { result });
+  expect(stringify.mock.calls.length).toBe(0);
+  expect(ending.result).toBeUndefined();
 });

@@ -1,5 +1,6 @@
 /** Decides how a run has ended: its outcome, whether it is retried or reported, and whether its claim stays. */
 import { abridgeForStorage } from '../../common/errors/describe-error.js';
+import { JsonSurvey } from '../../common/json/json-survey.js';
 import type { RunnableJob } from '../definitions/job-definition.js';
 import { cronOptionsOf, isOneOff } from '../definitions/job-plan.js';
 import type { RunRequest } from '../definitions/run-request.js';
@@ -93,13 +94,9 @@ function failureOf(run: EndedRun, failure: Failure): RunEnding {
 
 /** Returns a JSON copy of a handler's result; undefined if it is too large, or not JSON. */
 function storedResultOf(result: unknown): unknown {
-  let values = 0;
   try {
-    const json = JSON.stringify(result, (_key, value: unknown) => {
-      // ends the traversal of a large result early
-      if (++values > MAX_RESULT_LENGTH) throw new RangeError('The result is too large.');
-      return value;
-    }) as string | undefined;
+    if (new JsonSurvey(result, MAX_RESULT_LENGTH).isOversized) return undefined;
+    const json = JSON.stringify(result) as string | undefined;
     return json !== undefined && json.length <= MAX_RESULT_LENGTH ? JSON.parse(json) : undefined;
   } catch {
     return undefined;

@@ -1,7 +1,8 @@
 /** Options of a push, and their validation. */
 import { assertKnownKeys, readOptions } from '../../common/input/option-checks.js';
 import { optionNames } from '../../common/input/option-names.js';
-import { binaryLengthOf } from '../../common/json/binary-length.js';
+import { JsonSurvey } from '../../common/json/json-survey.js';
+import { lossError } from '../../common/json/lossless-json.js';
 import { durationMs, type Duration } from '../../common/input/duration.js';
 import { LockConfigurationError, show } from '../../common/errors/errors.js';
 import type { ResolvedQueue } from './queue-settings.js';
@@ -116,9 +117,9 @@ export function createMessage(
   id: string,
   data: unknown,
   options: PushOptions | undefined,
-  { newestFirst, name }: ResolvedQueue,
+  queue: ResolvedQueue,
 ): NewMessage {
-  const json = serialize(data);
+  const json = serialize(data, queue);
   if (options === undefined) return { id, data: json, key: '', priority: 0, delayMs: 0, ttlMs: Infinity };
   const {
     key,
@@ -130,9 +131,9 @@ export function createMessage(
   const rank = PRIORITIES.get(priority);
   if (rank === undefined)
     throw new LockConfigurationError(`priority is ${show(priority)}; expected 'high', 'normal' or 'low'.`);
-  if (key !== undefined && newestFirst)
+  if (key !== undefined && queue.newestFirst)
     throw new LockConfigurationError(
-      `The queue ${name} is LIFO, so it cannot preserve the order of messages with the key ${show(key)}. Omit the key, or use a FIFO queue.`,
+      `The queue ${queue.name} is LIFO, so it cannot preserve the order of messages with the key ${show(key)}. Omit the key, or use a FIFO queue.`,
     );
   return {
     id,
@@ -166,28 +167,29 @@ export function decodeKey(key: string): string | undefined {
   return key === '' ? undefined : decodeURIComponent(key);
 }
 
-function serialize(data: unknown): string {
-  let json: unknown;
-  let isOversized: boolean;
+function serialize(data: unknown, { name, strictPayloads }: ResolvedQueue): string {
+  let json: string | undefined;
+  let survey: JsonSurvey;
   try {
-    isOversized = binaryLengthOf(data) > MAX_PAYLOAD_LENGTH;
-    if (!isOversized) json = JSON.stringify(data);
+    survey = new JsonSurvey(data, MAX_PAYLOAD_LENGTH);
+    if (!survey.isOversized) json = JSON.stringify(data);
   } catch (cause) {
     throw new LockConfigurationError(
       `The message cannot be serialized as JSON: ${(cause as Error).message}. Push plain values.`,
       { cause },
     );
   }
-  if (isOversized)
+  const { isOversized, loss } = survey;
+  if (isOversized || (json?.length ?? 0) > MAX_PAYLOAD_LENGTH)
     throw new LockConfigurationError(
-      `The binary data of the message is over the limit of ${MAX_PAYLOAD_LENGTH} characters of JSON. Store the data elsewhere and push a reference to it.`,
+      `The message is over the limit of ${MAX_PAYLOAD_LENGTH} characters of JSON. Store the data elsewhere and push a reference to it.`,
     );
-  if (typeof json !== 'string')
+  if (json === undefined)
     throw new LockConfigurationError(
       `The message is ${show(data)}, which JSON cannot represent. Push a JSON value such as { to: 'anna' } or null.`,
     );
-  if (json.length <= MAX_PAYLOAD_LENGTH) return json;
-  throw new LockConfigurationError(
-    `The message is ${json.length} characters of JSON, over the limit of ${MAX_PAYLOAD_LENGTH}. Store the data elsewhere and push a reference to it.`,
-  );
+  // Without `strictPayloads`, only the loss of the whole payload is refused.
+  if (loss && (strictPayloads || (loss.path === '' && (json === '{}' || json === 'null'))))
+    throw lossError(loss, `The message for the queue ${name} cannot be pushed`);
+  return json;
 }

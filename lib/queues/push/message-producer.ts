@@ -1,5 +1,4 @@
 /** Validates, traces and reports the pushes of a service. */
-import { assertLossless } from '../../common/json/lossless-json.js';
 import { inputWarningsOf } from '../../core/input/input-warnings.js';
 import { assertKnownKeys } from '../../common/input/option-checks.js';
 import { optionNames } from '../../common/input/option-names.js';
@@ -55,8 +54,6 @@ export class MessageProducer {
     const warnings = inputWarningsOf(this.lockContext);
     checkPush(warnings, rules.name, options);
     checkExpiry(warnings, rules.name, message);
-    if (rules.strictPayloads || message.data === '{}' || message.data === 'null')
-      assertLossless(data, `The message for the queue ${rules.name} cannot be pushed`, !rules.strictPayloads);
     return message;
   }
 

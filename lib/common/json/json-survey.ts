@@ -1,0 +1,139 @@
+/** Examines a payload before it is serialized: whether its JSON is too long, and what JSON would drop or change. */
+import { types } from 'node:util';
+import { show } from '../errors/errors.js';
+
+/** Deeper parts are not examined, because they would overflow the stack. */
+const MAX_DEPTH = 1_000;
+const { isRawJSON } = JSON as JSON & { isRawJSON(this: void, value: unknown): boolean };
+
+/** A value that JSON drops or changes. */
+export interface Loss {
+  /** Empty for the whole payload. */
+  readonly path: string;
+  readonly kind: string;
+}
+
+/**
+ * Entities that share a relation are small in memory but huge as JSON, and a Buffer needs many times its size. The survey
+ * therefore ends at the limit, which `JSON.stringify` cannot do. It also ends at a cycle, which `JSON.stringify` reports.
+ *
+ * An object with `toJSON` is judged by the result of that method.
+ */
+export class JsonSurvey {
+  /** The first one in the payload. */
+  loss: Loss | undefined;
+  private isCircular = false;
+  private readonly ancestors: object[] = [];
+  /** The keys that lead to the value that is being examined. */
+  private readonly keys: (string | number)[] = [];
+
+  /**
+   * @param room the number of characters that the JSON may have
+   * @throws the error of a getter or `toJSON`
+   */
+  constructor(
+    data: unknown,
+    private room: number,
+  ) {
+    this.visit(data, '');
+  }
+
+  /** Escapes and the digits of numbers are not counted, so the JSON of a payload that passes must still be measured. */
+  get isOversized(): boolean {
+    return this.room < 0;
+  }
+
+  /** @param key the name of a property, the index of an element, or '' for the whole payload */
+  private visit(given: unknown, key: string | number): void {
+    const isProperty = typeof key === 'string' && this.ancestors.length > 0;
+    const label = isProperty ? key.length + '"":'.length : 0;
+    if (typeof given === 'string') return this.count(label + given.length + '""'.length);
+    if (typeof given === 'boolean' || Number.isFinite(given)) return this.count(label + 1);
+    if (types.isDate(given)) {
+      if (Number.isNaN(given.getTime())) this.noteLoss('an invalid Date', key);
+      return this.count(label + 1);
+    }
+    // The JSON of a Buffer is an object of another type, with a number for each byte.
+    const value = ArrayBuffer.isView(given) ? given : jsonValueOf(given, key);
+    // an omitted property still reads as undefined
+    if (value === undefined && isProperty) return;
+    if (!this.loss) this.noteLoss(lossyKind(value), key);
+    if (typeof value === 'string') return this.count(label + value.length);
+    if (typeof value !== 'object' || value === null) return;
+    this.count(label + 1);
+    if (ArrayBuffer.isView(value)) this.count(binaryLengthOf(value));
+    else if (!types.isBoxedPrimitive(value) && !isRawJSON(value)) this.visitContent(value, key);
+  }
+
+  private visitContent(value: object, key: string | number): void {
+    const { ancestors, keys } = this;
+    this.isCircular = ancestors.includes(value);
+    if (ancestors.length >= MAX_DEPTH) return;
+    ancestors.push(value);
+    keys.push(key);
+    if (Array.isArray(value)) this.count(value.length);
+    for (const inner of Array.isArray(value) ? value.keys() : Object.keys(value)) {
+      if (this.isOversized || this.isCircular) break;
+      this.visit(Reflect.get(value, inner), inner);
+    }
+    ancestors.pop();
+    keys.pop();
+  }
+
+  private count(characters: number): void {
+    this.room -= characters;
+  }
+
+  private noteLoss(kind: string | undefined, key: string | number): void {
+    if (kind === undefined) return;
+    const steps = [...this.keys, key]
+      .slice(1)
+      .map((one) => (typeof one === 'number' ? `[${one}]` : `.${one}`));
+    this.loss ??= { path: steps.join(''), kind };
+  }
+}
+
+/** Each element takes at least a character, unless a subclass has its own JSON. */
+function binaryLengthOf(view: ArrayBufferView & { readonly length?: number }): number {
+  return Buffer.isBuffer(view) || !('toJSON' in view) ? (view.length ?? 0) : 0;
+}
+
+/** An application may also define `toJSON` for bigints. */
+function jsonValueOf(value: unknown, key: string | number): unknown {
+  const toJSON = (value as { toJSON?: unknown } | null | undefined)?.toJSON;
+  return typeof toJSON === 'function' ? toJSON.call(value, String(key)) : value;
+}
+
+function lossyKind(value: unknown): string | undefined {
+  if (typeof value === 'string' || typeof value === 'boolean' || Number.isFinite(value)) return undefined;
+  if (value === null || Array.isArray(value)) return undefined;
+  if (typeof value !== 'object') return show(value);
+  const prototype = Reflect.getPrototypeOf(value);
+  if (prototype === null || Reflect.getPrototypeOf(prototype) === null) return undefined;
+  if (types.isBoxedPrimitive(value)) return undefined;
+  if (Error.isError(value)) return 'an Error';
+  const isOpaque = OPAQUE.some((is) => is(value)) || hidesContent(value, prototype);
+  return isOpaque ? className(value) : undefined;
+}
+
+/** A Date gets here only as the result of `toJSON`, which JSON does not convert again. */
+const OPAQUE = [
+  types.isDate,
+  types.isMap,
+  types.isSet,
+  types.isPromise,
+  types.isRegExp,
+  types.isArrayBufferView,
+];
+
+/** Distinguishes built-ins and classes with private fields from a DTO that is merely empty. */
+function hidesContent(value: object, prototype: object): boolean {
+  if (Object.keys(value).length > 0) return false;
+  const members = Object.values(Object.getOwnPropertyDescriptors(prototype));
+  return Symbol.toStringTag in value || members.some((member) => 'get' in member);
+}
+
+function className(value: object): string {
+  const name = value.constructor?.name || 'opaque object';
+  return `${/^[aeio]/i.test(name) ? 'an' : 'a'} ${name}`;
+}
