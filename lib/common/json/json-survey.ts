@@ -49,6 +49,8 @@ export class JsonSurvey {
     const label = isProperty ? key.length + '"":'.length : 0;
     if (typeof given === 'string') return this.count(label + given.length + '""'.length);
     if (typeof given === 'boolean' || Number.isFinite(given)) return this.count(label + 1);
+    // the checks below would cost more than serializing the payload
+    if (isPlain(given)) return this.visitContent(given, key, label);
     if (types.isDate(given)) {
       if (Number.isNaN(given.getTime())) this.noteLoss('an invalid Date', key);
       return this.count(label + 1);
@@ -60,21 +62,24 @@ export class JsonSurvey {
     if (!this.loss) this.noteLoss(lossyKind(value), key);
     if (typeof value === 'string') return this.count(label + value.length);
     if (typeof value !== 'object' || value === null) return;
-    this.count(label + 1);
-    if (ArrayBuffer.isView(value)) this.count(binaryLengthOf(value));
-    else if (!types.isBoxedPrimitive(value) && !isRawJSON(value)) this.visitContent(value, key);
+    if (ArrayBuffer.isView(value)) this.count(label + binaryLengthOf(value));
+    else if (isPlain(value) || !(types.isBoxedPrimitive(value) || isRawJSON(value)))
+      this.visitContent(value, key, label);
   }
 
-  private visitContent(value: object, key: string | number): void {
+  private visitContent(value: object, key: string | number, label: number): void {
     const { ancestors, keys } = this;
+    const names = Array.isArray(value) ? undefined : Object.keys(value);
+    const { length } = names ?? (value as unknown[]);
+    // a bracket, and a comma or bracket after each element
+    this.count(label + 1 + (names ? 0 : length));
     this.isCircular = ancestors.includes(value);
     if (ancestors.length >= MAX_DEPTH) return;
     ancestors.push(value);
     keys.push(key);
-    if (Array.isArray(value)) this.count(value.length);
-    for (const inner of Array.isArray(value) ? value.keys() : Object.keys(value)) {
-      if (this.isOversized || this.isCircular) break;
-      this.visit(Reflect.get(value, inner), inner);
+    for (let at = 0; at < length && !this.isOversized && !this.isCircular; at++) {
+      const inner = names?.[at] ?? at;
+      this.visit((value as Record<string | number, unknown>)[inner], inner);
     }
     ancestors.pop();
     keys.pop();
@@ -91,6 +96,11 @@ export class JsonSurvey {
       .map((one) => (typeof one === 'number' ? `[${one}]` : `.${one}`));
     this.loss ??= { path: steps.join(''), kind };
   }
+}
+
+function isPlain(value: unknown): value is object {
+  if (typeof value !== 'object' || value === null || (value as { toJSON?: unknown }).toJSON) return false;
+  return Array.isArray(value) || Object.getPrototypeOf(value) === Object.prototype;
 }
 
 /** Each element takes at least a character, unless a subclass has its own JSON. */
