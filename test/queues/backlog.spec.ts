@@ -1,4 +1,5 @@
 import { expect, it, jest } from '@jest/globals';
+import { PendingReceive } from '../../lib/queues/receive/pending-receive.js';
 import { MemoryQueueStore } from '../../lib/queues/stores/memory/memory-queue-store.js';
 import { HandlerApps } from '../support/apps/handler-app.js';
 
@@ -49,4 +50,37 @@ it('serves more concurrent takes than fit into the requests of one timeout', asy
   // takes with different visibility timeouts do not share a request
   const takes = messages.map(({ data }) => queues.take('q', { visibility: 60_000 + data }));
   expect(await apps.finish(Promise.all(takes))).toMatchObject(messages);
+});
+
+it('serves waiting takes in order of arrival, whatever their visibility timeouts', async () => {
+  const { queues } = await apps.start();
+  const takes = [60_000, 90_000, 60_000, 90_000].map((visibility) =>
+    queues.take('q', { visibility, wait: '1m' }),
+  );
+  for (const data of takes.keys()) {
+    await apps.clock.settle();
+    await queues.push('q', data);
+  }
+  expect((await apps.finish(Promise.all(takes))).map((message) => message?.data)).toEqual([0, 1, 2, 3]);
+});
+
+it('does no more work for a message when ten times as many takes wait', async () => {
+  const { queues } = await apps.start();
+  const visits = jest.spyOn(PendingReceive.prototype, 'acceptsDirectDelivery', 'get');
+  async function visitsWith(waiters: number): Promise<number> {
+    const queue = `q${waiters}`;
+    const stop = new AbortController();
+    const takes = Array.from({ length: waiters }, () =>
+      queues.take(queue, { wait: '1m', signal: stop.signal }),
+    );
+    await apps.clock.settle();
+    visits.mockClear();
+    await queues.push(queue, 1);
+    await apps.clock.settle();
+    const count = visits.mock.calls.length;
+    stop.abort();
+    await Promise.allSettled(takes);
+    return count;
+  }
+  expect(await visitsWith(2_000)).toBe(await visitsWith(200));
 });

@@ -1,7 +1,7 @@
 /** A call of `take` that waits for messages. */
 import { forgetAbort, onceAborted } from '../../common/async/abort.js';
 import type { Timer } from '../../common/time/clock.js';
-import type { Link, LinkedList } from '../../common/collections/linked-list.js';
+import type { Link } from '../../common/collections/linked-list.js';
 import type { Delivery } from '../queue-store.js';
 
 export interface ReceiveOptions {
@@ -20,15 +20,20 @@ export interface TimedDelivery {
   readonly sentAtMs: number;
 }
 
+interface ReceiveRegistry {
+  add(receive: PendingReceive): number;
+  delete(receive: PendingReceive): boolean;
+}
+
 export class PendingReceive implements Link<PendingReceive> {
   before: PendingReceive | undefined;
   after: PendingReceive | undefined;
-  /** The last polling round that included it. */
-  round = 0;
+  /** Its position in the order of arrival. */
+  readonly number: number;
   /** Whether the server has reported the queue as empty. */
   sawEmptyQueue = false;
-  /** Whether the server has worked off a backlog ahead of it, of expired messages or earlier receives, since its last timeout. */
-  hasAdvanced = false;
+  /** The receiver's count of advances when this began, or when its timeout was last extended. */
+  seenAdvances = 0;
   /** Whether the next response ends the wait, even if it is empty. */
   isLastPoll: boolean;
   timer: Timer | undefined;
@@ -40,13 +45,13 @@ export class PendingReceive implements Link<PendingReceive> {
 
   constructor(
     readonly options: ReceiveOptions,
-    private readonly list: LinkedList<PendingReceive>,
+    private readonly list: ReceiveRegistry,
     private readonly resolve: (deliveries: readonly TimedDelivery[]) => void,
     readonly reject: (reason: unknown) => void,
     private readonly onCancel: () => void,
   ) {
     this.isLastPoll = options.waitMs === 0;
-    list.add(this);
+    this.number = list.add(this);
     if (options.signal) onceAborted(options.signal, this.onAbort);
   }
 

@@ -1,11 +1,11 @@
 /** Receives and settles the messages of one queue. */
 import { nextTick } from '../../common/async/native-scheduling.js';
-import { LinkedList } from '../../common/collections/linked-list.js';
 import type { Failure, Outcome } from '../../core/backend-calls/outcome.js';
 import type { Timer } from '../../common/time/clock.js';
 import { setResponseTimer } from '../../common/time/timeouts.js';
 import type { IdlePoller } from './idle-poller.js';
 import { PendingReceive, type ReceiveOptions, type TimedDelivery } from './pending-receive.js';
+import { ReceiveList, type Poll } from './receive-list.js';
 import { unavailable } from '../push/push-batcher.js';
 import type { QueueReporter } from '../queue-reporter.js';
 import { MAX_RESPONSE_BYTES, type ResolvedQueue } from '../input/queue-settings.js';
@@ -50,10 +50,10 @@ export class QueueReceiver {
   private readonly sender: RequestSender;
   private readonly settlements: SettlementQueue;
   private readonly flushListeners: (() => void)[] = [];
-  private readonly receives = new LinkedList<PendingReceive>();
+  private readonly receives = new ReceiveList();
   private isBusy = false;
-  /** Incremented whenever all pending receives must poll again. */
-  private round = 1;
+  /** Counts the responses that have worked off part of a backlog, of expired messages or of receives. */
+  private advances = 0;
   /**
    * Whether a request is due although no receive may be pending. The server notifies one process of a message, so a
    * process that no longer waits must respond, or no other one would be notified.
@@ -88,6 +88,7 @@ export class QueueReceiver {
     if (options.signal?.aborted) return Promise.reject(options.signal.reason as Error);
     return new Promise((resolve, reject) => {
       const receive = new PendingReceive(options, this.receives, resolve, reject, this.unsubscribeIfIdle);
+      receive.seenAdvances = this.advances;
       this.startTimeout(receive, receive.isLastPoll ? 2 * this.context.calls.limitMs : options.waitMs);
       this.schedule();
     });
@@ -118,7 +119,7 @@ export class QueueReceiver {
 
   /** Polls now, because a message may be available. */
   readonly poll = (): void => {
-    this.round++;
+    this.receives.markAllDue();
     this.isWoken = true;
     this.schedule();
   };
@@ -135,7 +136,7 @@ export class QueueReceiver {
     first.complete([{ delivery, sentAtMs }]);
     // a direct delivery ends this process's subscription
     if (receives.size === 0) return;
-    this.round++;
+    this.receives.markAllDue();
     this.schedule();
   }
 
@@ -199,7 +200,7 @@ export class QueueReceiver {
   private readonly sendIfNeeded = (): void => {
     const hasUpdates = this.settlements.hasUnsent || this.isWoken;
     if (!hasUpdates && !this.hasRetries) while (this.flushListeners.length > 0) this.flushListeners.pop()?.();
-    this.isBusy = hasUpdates || this.dueReceives().length > 0;
+    this.isBusy = hasUpdates || this.receives.hasDue;
     if (this.isBusy) void this.context.root.run(() => this.sendRequest());
   };
 
@@ -209,16 +210,12 @@ export class QueueReceiver {
     const batch = this.settlements.nextBatch(store.batchLimit);
     const { sent: settlements, hasMoreRetries } = batch;
     this.isWoken = false;
-    const receives = hasMoreRetries ? [] : this.dueReceives();
-    for (const receive of receives) receive.round = this.round;
-    const mayPrefetch = !hasMoreRetries && receives.length + settlements.length > 0;
-    const target = mayPrefetch ? this.prefetchTarget(receives[0]?.options.visibilityMs) : undefined;
-    const { visibilityMs } = receives[0]?.options ?? target ?? queue;
     const maxMessages = store.batchLimit ?? DEFAULT_MAX_MESSAGES;
-    const wanted = receives.reduce((sum, { options }) => sum + options.max, 0);
-    const take = Math.min(wanted, maxMessages);
-    const waits = receives.some(({ isLastPoll }) => !isLastPoll);
-    const acceptsDirect = waits && receives.every((receive) => receive.acceptsDirectDelivery);
+    const poll = hasMoreRetries ? undefined : this.receives.startPoll(maxMessages);
+    const mayPrefetch = !hasMoreRetries && (poll !== undefined || settlements.length > 0);
+    const target = mayPrefetch ? this.prefetchTarget(poll?.visibilityMs) : undefined;
+    const { visibilityMs } = poll ?? target ?? queue;
+    const { take = 0, waits = false, acceptsDirect = false } = poll ?? {};
     const unsubscribes = this.receives.size === 0 && direct.subscription !== undefined;
     const request = {
       settlements: settlements.map(({ settlement }) => settlement),
@@ -243,13 +240,13 @@ export class QueueReceiver {
       if (unsubscribes) direct.subscription = undefined;
       const taken = direct.onResponse(sentAtMs, outcome.value);
       this.distribute(taken, sentAtMs, request, target);
-      if (receives.length > 0) this.scheduleNextPoll(outcome.value, request.take, receives);
+      if (poll) this.scheduleNextPoll(outcome.value, poll);
       this.reporter.reportDeadLetters(outcome.value);
     } else {
       if (outcome.certainty === 'unknown' && take + request.prefetch > 0)
         this.unconfirmed = { request, sentAtMs };
       batch.fail(outcome);
-      this.failReceives(outcome, receives);
+      this.failReceives(outcome, poll ? this.receives.unanswered(poll) : []);
     }
     nextTick(this.sendIfNeeded);
   }
@@ -293,9 +290,8 @@ export class QueueReceiver {
     const timed = (from: number, to?: number): TimedDelivery[] =>
       taken.slice(from, to).map((delivery) => ({ delivery, sentAtMs }));
     let from = 0;
-    for (const receive of this.receives.toArray()) {
+    for (let receive; (receive = this.receives.firstWith(visibilityMs));) {
       if (from >= taken.length) return;
-      if (receive.options.visibilityMs !== visibilityMs) continue;
       receive.complete(timed(from, from + receive.options.max));
       from += receive.options.max;
     }
@@ -311,19 +307,15 @@ export class QueueReceiver {
     this.schedule();
   }
 
-  private scheduleNextPoll(
-    { taken, nextMs, more, isIdle }: ReceiveResponse,
-    wanted: number,
-    polled: readonly PendingReceive[],
-  ): void {
+  private scheduleNextPoll({ taken, nextMs, more, isIdle }: ReceiveResponse, poll: Poll): void {
     this.reporter.clear();
     if (isIdle) this.poller.watch(this.queue.name, this, this.queue.pollIntervalMs);
     else this.poller.unwatch(this.queue.name);
-    if (more || taken.length >= wanted) {
-      for (const receive of this.receives.toArray()) receive.hasAdvanced = true;
-      return void this.round++;
+    if (more || taken.length >= poll.take) {
+      this.advances++;
+      return this.receives.markAllDue();
     }
-    for (const receive of polled) {
+    for (const receive of this.receives.unanswered(poll)) {
       receive.sawEmptyQueue = true;
       if (receive.isLastPoll) receive.complete([]);
     }
@@ -334,12 +326,6 @@ export class QueueReceiver {
     this.timer?.clear();
     const isNeeded = this.receives.size > 0 || this.hasRetries;
     this.timer = isNeeded ? this.context.clock.setTimer(this.poll, delayMs, true) : undefined;
-  }
-
-  /** The receives that are due to poll and have the same visibility timeout as the first. */
-  private dueReceives(): readonly PendingReceive[] {
-    const due = this.receives.toArray().filter(({ round }) => round < this.round);
-    return due.filter(({ options }) => options.visibilityMs === due[0]?.options.visibilityMs);
   }
 
   private failReceives(outcome: Failure, receives: readonly PendingReceive[]): void {
@@ -362,10 +348,10 @@ export class QueueReceiver {
       receive.isLastPoll = true;
       return this.startTimeout(receive, Math.max(GRACE_MS, limitMs - waitMs));
     }
-    if (!receive.hasAdvanced) return receive.fail(this.receiveError(undefined));
+    if (receive.seenAdvances === this.advances) return receive.fail(this.receiveError(undefined));
     if (waitMs > 0) return receive.complete([]);
     // Without a wait, an empty result means that the queue has no message, so a loop that drains it would end too early.
-    receive.hasAdvanced = false;
+    receive.seenAdvances = this.advances;
     this.startTimeout(receive, 2 * limitMs);
   }
 
