@@ -39,7 +39,7 @@ describe.each([
   it.each<[string, unknown]>([
     ['plain values', { list: [1, null, true, '', [], {}], omitted: undefined, '': 0 }],
     ['a boxed string', Object('text')],
-    ['raw JSON', Reflect.apply(Reflect.get(JSON, 'rawJSON'), JSON, ['1'])],
+    ['raw JSON', (JSON as JSON & { rawJSON(text: string): object }).rawJSON('1')],
     ['what toJSON omits', { hidden: { content: 'x'.repeat(100), toJSON: () => undefined } }],
     ['a Date', new Date(0)],
   ])('may reach the limit exactly with %s', (_name, part) => {
