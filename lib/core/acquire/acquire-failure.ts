@@ -81,6 +81,12 @@ function timeoutError(
   const { holder = failure.holder?.owner, expiresInMs } = verdict.busy;
   const { details: holderDetails, deadlock } = failure.holder ?? {};
   const details = { key: name, waitedMs: Math.round(waitedMs), holder, expiresInMs, holderDetails, deadlock };
+  if (unsent && 'wanted' in unsent) {
+    return new LockTimeoutError(
+      `Could not lock ${quote(name)} within ${details.waitedMs} ms: the call had acquired only ${unsent.acquired} of its ${unsent.wanted} keys by then. Increase wait or pass fewer keys.`,
+      details,
+    );
+  }
   if (unsent) {
     return new LockTimeoutError(
       `Could not lock ${quote(name)} within ${details.waitedMs} ms: the request was never sent, because ${unsent.ahead} requests were queued ahead of it in this process and only ${unsent.begun} had started. Increase wait or reduce concurrency.`,

@@ -84,6 +84,12 @@ export class LocalWaitQueues {
     return queue;
   }
 
+  /** Whether a new claim in this mode would have to wait for, or could overtake, another caller of this process. */
+  isContended(key: string, mode: LockMode): boolean {
+    const queue = this.byKey.get(key);
+    return queue !== undefined && (mode === 'exclusive' ? !queue.isIdle : queue.isAwaited);
+  }
+
   /** @internal Called when a queue has no holders or waiters left. */
   onIdle(queue: LocalWaitQueue): void {
     if (this.idle[this.lastAt] === queue) return;

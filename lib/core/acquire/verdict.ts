@@ -13,9 +13,15 @@ export interface Granted {
   readonly offer?: HandoffOffer;
 }
 
+/** How far a call with many keys had got when its `wait` expired. */
+interface KeysProgress {
+  readonly acquired: number;
+  readonly wanted: number;
+}
+
 export type Refused =
-  /** `unsent`: the request was still queued locally. */
-  | { readonly kind: 'busy'; readonly busy: Busy; readonly unsent?: Progress | undefined }
+  /** `unsent`: the request was still queued locally, or the call had not reached the key. */
+  | { readonly kind: 'busy'; readonly busy: Busy; readonly unsent?: Progress | KeysProgress | undefined }
   | { readonly kind: 'unavailable'; readonly certainty: Certainty; readonly error: Error }
   | { readonly kind: 'aborted'; readonly reason: unknown }
   | { readonly kind: 'closed' };

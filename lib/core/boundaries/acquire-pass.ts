@@ -88,7 +88,7 @@ export class AcquirePass implements SharingPass {
 
   /** Call for a key requested from the server. Restarts if the caller can now share a lock of this process instead. */
   restartIfShared(key: string): void {
-    if (this.caller.sharedHold(key)) this.restart();
+    if (this.canShare(key)) this.restart();
   }
 
   /**
@@ -109,6 +109,10 @@ export class AcquirePass implements SharingPass {
     if (leader) return this.follow(named, leader);
     this.claim(named);
     return undefined;
+  }
+
+  canShare(key: string): boolean {
+    return this.caller.sharedHold(key) !== undefined;
   }
 
   /** The pass has reserved the caller's turn at each lock that it shares. Its lease takes over those turns. */

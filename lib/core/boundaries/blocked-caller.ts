@@ -13,6 +13,8 @@ import type { Transaction } from './transaction.js';
  * the keys that the caller held while it waited. Call in the caller's async context.
  */
 export function explainFailure(service: object, failure: AcquireFailure, caller: Caller): AcquireFailure {
+  // Such a call gets no error, and the search takes longer with each key that its caller holds.
+  if (caller.call.expectsBusy && caller.options.waitMs === 0) return failure;
   const { name, verdict } = failure;
   const { transactions = [], suspended = [], inherited = [] } = caller.context ?? {};
   const haveKey = (holders: readonly Transaction[]): boolean =>

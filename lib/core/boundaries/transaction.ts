@@ -51,12 +51,14 @@ export class Transaction extends Boundary {
   readonly protectingLeases = new Set(runningLeases());
   /** Set by the lock service to learn which locked calls use a transaction that is not in their async context. */
   onStatement: (() => void) | undefined;
-  /** The keys that the transaction holds, awaits or runs under, as callers wrote them. */
+  /** The keys that the transaction holds or awaits, as callers wrote them. */
   readonly keys = new Set<string>();
   /** Set by `end`. */
   outcome: TransactionOutcome | undefined;
   /** The result of `end`. */
   ending: Promise<unknown> | undefined;
+  /** The leases of the locked calls around it when it began. */
+  private readonly outerLeases: HeldLease[] = [];
   private usingLeases: WeakSet<HeldLease> | undefined;
   private readonly listeners: OutcomeListener[] = [];
   /** For each open savepoint, the number of listeners that precede it. */
@@ -69,14 +71,22 @@ export class Transaction extends Boundary {
     readonly isManual = false,
   ) {
     super();
-    // The transaction runs under the keys of all locked calls around it.
-    for (let { scope } = this; scope; scope = scope.outer)
-      if (scope.open) for (const key of scope.lease.keys) this.keys.add(key);
+    for (let { scope } = this; scope; scope = scope.outer) if (scope.open) this.outerLeases.push(scope.lease);
     openTransactions.add(this);
   }
 
   get isOpen(): boolean {
     return this.outcome === undefined;
+  }
+
+  /** Whether it holds, awaits or runs under any key. */
+  get usesLocks(): boolean {
+    return this.keys.size > 0 || this.outerLeases.length > 0;
+  }
+
+  /** Whether it holds, awaits or runs under the key, as callers wrote it. */
+  usesKey(name: string): boolean {
+    return this.keys.has(name) || this.outerLeases.some(({ fences }) => fences.has(name));
   }
 
   /** Whether the caller's statements run in this transaction. */
@@ -151,7 +161,7 @@ export class Transaction extends Boundary {
     this.emitters = [];
     this.locksAfterSnapshot = undefined;
     this.protectingLeases.clear();
-    this.savepoints.length = 0;
+    this.savepoints.length = this.outerLeases.length = 0;
     const release = (): Promise<unknown> | undefined => {
       const pending = [notify(this.cleanups.splice(0), outcome), this.release()].filter((one) => !!one);
       return pending.length > 0 ? Promise.all(pending) : undefined;
@@ -178,6 +188,6 @@ function notify(listeners: OutcomeListener[], outcome: TransactionOutcome): Prom
 
 /** Whether an open transaction of this process holds the key, awaits it or runs under it. */
 export function isUsedByTransaction(name: string): boolean {
-  for (const { keys } of openTransactions) if (keys.has(name)) return true;
+  for (const transaction of openTransactions) if (transaction.usesKey(name)) return true;
   return false;
 }

@@ -20,6 +20,8 @@ export interface LockCall {
   readonly hasOnBusy?: boolean | undefined;
   /** Whether a failed request or a known outage ends the wait, instead of being retried. */
   readonly failsFast?: boolean;
+  /** Whether it is one attempt for a key ahead of its turn. The call waits for the key later if the attempt fails. */
+  readonly isSpeculative?: boolean;
   /** Called when the server has queued the request. */
   readonly onQueued?: (() => void) | undefined;
   /** Keeps the key of a feature apart from the locks of the same name. */

@@ -9,6 +9,7 @@ export class JoinedSignal {
   private readonly controller = new AbortController();
   readonly signal: AbortSignal = this.controller.signal;
   private readonly abortIfEnded = (): void => {
+    if (this.signal.aborted) return;
     const loss = this.holds.find((hold) => hold.loss)?.loss;
     const end = [this.limit, ...this.enclosing].find((signal) => signal?.aborted);
     if (loss || end) this.controller.abort(loss ?? end?.reason);

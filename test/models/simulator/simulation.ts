@@ -29,6 +29,8 @@ const MAX_BACKOFF_MS = 1_000;
 const PROMPT_MS = 100;
 const TOLERANCE_MS = 250;
 const MAX_BURST_SIZE = 40;
+/** Enough for a call to acquire its keys concurrently. */
+const MANY_KEYS = 10;
 
 export interface Flaws {
   readonly server?: ServerFlaw | undefined;
@@ -391,7 +393,8 @@ export class Simulation implements CallerObserver {
         this.trace(`${callers} callers come to ${process.name} at once`);
         for (let at = 0; at < callers; at++) {
           const other = at + this.random.integer(1, burstKeys.length - 1);
-          const keys = [at, other].map((nth) => burstKeys[nth % burstKeys.length]) as [string, string];
+          const wanted = at % 2 ? [at, other] : Array.from({ length: MANY_KEYS }, (_, nth) => other + nth);
+          const keys = wanted.map((nth) => burstKeys[nth % burstKeys.length]) as [string, ...string[]];
           this.start(process, this.caller(process, { ...this.plan, keys }).callOnce());
         }
       };

@@ -24,7 +24,7 @@ export function watchExpiry(
   let misses = 0;
   const isIdle = (): boolean => transaction.isOpen && session.serverSession.lastUse === lastUse;
   const check = async (): Promise<void> => {
-    const isPolled = transaction.keys.size > 0 && isIdle();
+    const isPolled = transaction.usesLocks && isIdle();
     const isMissing = isPolled && (await isUnknownToServer(session)) && isIdle();
     if (!transaction.isOpen) return;
     // Each poll scans all sessions of the server, or fails again.
