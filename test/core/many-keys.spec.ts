@@ -229,6 +229,13 @@ describe('a lease on many keys', () => {
     expect(rig.events.filter(({ type }) => type === 'lost')).toHaveLength(keys.length);
   });
 
+  it('keeps a transaction from committing once it has expired', async () => {
+    const rig = setUp();
+    const stall = async (): Promise<void> => rig.clock.skip(1_000);
+    const work = rig.locks.using(keys, { ttl: 1_000 }, (lease) => (lease.assertHeld(), inTransaction(stall)));
+    await expect(work).rejects.toThrow(LockLostError);
+  });
+
   it('notices the loss of one lock', async () => {
     const rig = setUp();
     const lease = await rig.locks.acquire(keys);
@@ -239,25 +246,31 @@ describe('a lease on many keys', () => {
     expect(() => lease.assertHeld()).toThrow(keyAt(50));
   });
 
-  it('notices at once that its TTL was shortened, and later that it was renewed', async () => {
+  it('follows a shortened and then a lengthened TTL', async () => {
     const rig = setUp();
     await rig.locks.using(keyAt(0), { ttl: 30_000 }, () =>
       rig.locks.using(keys, { ttl: 60_000 }, async (lease) => {
         expect(lease.expiresInMs).toBeGreaterThan(20_000);
-        const extended = lease.extend(1_000);
+        await lease.extend(1_000);
         expect(lease.expiresInMs).toBeLessThan(1_000);
-        await extended;
         await lease.extend(40_000);
         expect(lease.expiresInMs).toBeGreaterThan(30_000);
       }),
     );
   });
 
-  it('is extended with one request', async () => {
+  it('assumes a shortened TTL while the server has not confirmed it', async () => {
     const rig = setUp();
-    const lease = await rig.locks.acquire(keys);
-    await lease.extend('1h');
-    expect(count(rig.backend, 'renew')).toBe(1);
-    expect(lease.expiresInMs).toBeGreaterThan(3_000_000);
+    const shorten = async (lease: Lease): Promise<number> => {
+      lease.assertHeld();
+      rig.backend.plan = ({ method, nOfMethod }) =>
+        method === 'renew' && nOfMethod === 2 ? 'hang' : undefined;
+      rig.watch(lease.extend(1_000));
+      lease.assertHeld();
+      await rig.clock.settle();
+      return lease.expiresInMs;
+    };
+    const nested = rig.locks.using(keyAt(0), () => rig.locks.using(keys, { ttl: '1h' }, shorten));
+    expect(await rig.within(2_000, nested)).toBeLessThan(1_000);
   });
 });

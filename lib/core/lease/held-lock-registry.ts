@@ -176,12 +176,7 @@ export class HeldLockRegistry implements LeaseHost {
   async extendAll(holds: readonly HeldLock[], ttl: Duration): Promise<void> {
     const ttlMs = ttlMsOf(ttl);
     inputWarningsOf({ clock: this.settings.clock, log: this.events.log }).checkDurations('extend()', { ttl });
-    // Other reentrant leases rely on the current TTL.
-    const ttlMsFor = ({ shares, grant }: HeldLock): number =>
-      shares > 1 ? Math.max(ttlMs, grant.claim.ttlMs) : ttlMs;
-    const confirmed = new Set(await this.renewer.extendAll(holds, ttlMsFor));
-    const failed = holds.find(({ loss }) => loss) ?? holds.find((hold) => !confirmed.has(hold));
-    if (failed) throw extensionError(failed);
+    for (const hold of holds) await this.extend(hold, ttlMs);
   }
 
   releaseFailed(key: string, error: unknown): void {
@@ -207,6 +202,21 @@ export class HeldLockRegistry implements LeaseHost {
     await this.cleanups.drain(leftMs());
     const { lossLogged } = this;
     if (lossLogged) await outcomeOf(clock, leftMs(), () => lossLogged);
+  }
+
+  private async extend(hold: HeldLock, wantedMs: number): Promise<void> {
+    // Other reentrant leases rely on the current TTL.
+    const ttlMs = hold.shares > 1 ? Math.max(wantedMs, hold.grant.claim.ttlMs) : wantedMs;
+    if (await this.renewer.extend(hold, ttlMs)) return;
+    if (hold.loss) throw hold.loss;
+    if (hold.state === 'released')
+      throw new LockError(`The lock ${quote(hold.name)} has already been released.`, { key: hold.name });
+    const failure = hold.renewalFailure;
+    const remedy = failure?.isFinal ? failure.error.message : 'Try again.';
+    throw new LockUnavailableError(
+      `The lock server did not confirm the extension of ${quote(hold.name)}; the lease continues with the shorter of the old and the new ttl. ${remedy}`,
+      { key: hold.name, ...(failure && { cause: failure.error }) },
+    );
   }
 
   private onLost(hold: HeldLock, reason: LossReason): void {
@@ -243,16 +253,4 @@ export class HeldLockRegistry implements LeaseHost {
     const blocked = hold.blockedMs === undefined ? {} : { blockedMs: hold.blockedMs };
     return { type: 'lost', ...subjectOf(hold), reason, heldMs, ...blocked };
   }
-}
-
-function extensionError(hold: HeldLock): LockError {
-  if (hold.loss) return hold.loss;
-  if (hold.state === 'released')
-    return new LockError(`The lock ${quote(hold.name)} has already been released.`, { key: hold.name });
-  const failure = hold.renewalFailure;
-  const remedy = failure?.isFinal ? failure.error.message : 'Try again.';
-  return new LockUnavailableError(
-    `The lock server did not confirm the extension of ${quote(hold.name)}; the lease continues with the shorter of the old and the new ttl. ${remedy}`,
-    { key: hold.name, ...(failure && { cause: failure.error }) },
-  );
 }

@@ -93,29 +93,11 @@ export class LeaseRenewer {
    * continues with the shorter of the two TTLs.
    */
   async extend(hold: HeldLock, ttlMs: number): Promise<boolean> {
-    return (await this.extendAll([hold], () => ttlMs)).length > 0;
-  }
-
-  /** Like {@link extend}, with one request per server. Returns the locks whose new TTL was confirmed. */
-  async extendAll(holds: readonly HeldLock[], ttlMsOf: (hold: HeldLock) => number): Promise<HeldLock[]> {
-    const idle = holds.filter((hold) => !hold.renewal && hold.state === 'held');
-    const renewing = Map.groupBy(
-      holds.filter(({ renewal }) => renewal),
-      ({ renewal }) => renewal,
-    );
-    const confirmed = await Promise.all([
-      // Checked again afterwards, because another caller may have awaited the same renewal and started the next.
-      ...Array.from(renewing, async ([renewal, part]) => {
-        await renewal;
-        return this.extendAll(part, ttlMsOf);
-      }),
-      ...Array.from(groupByServer(this.backend, idle, keyOf).values(), async (part) => {
-        const grants = part.map((hold) => hold.beginExtension(ttlMsOf(hold)));
-        const results = await this.renew(part, grants);
-        return part.filter((hold, at) => results[at] === 'renewed' && hold.state === 'held');
-      }),
-    ]);
-    return confirmed.flat();
+    // A loop, because another caller may have awaited the same renewal and started the next.
+    while (hold.renewal) await hold.renewal;
+    if (hold.state !== 'held') return false;
+    const [result] = await this.renew([hold], [hold.beginExtension(ttlMs)]);
+    return result === 'renewed' && hold.state === 'held';
   }
 
   stop(): void {
