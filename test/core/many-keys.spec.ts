@@ -110,14 +110,20 @@ describe('a call with many keys', () => {
     await rig.within(10_000, Promise.all(work), ROUND_TRIP_MS);
   });
 
-  it('with wait: 0 leaves all common keys to one of two calls', async () => {
+  it.each([
+    { length: 40, wait: 0 },
+    { length: 8, wait: 100 },
+  ])('claims no key after a busy one with $length keys and wait: $wait', async ({ length, wait }) => {
     const rig = setUp();
-    const common = keysUpTo(20);
-    const leases = await Promise.all([
-      rig.locks.tryAcquire(['a', 'b', 'c', 'd', ...common]),
-      rig.replica().locks.tryAcquire(['e', 'f', 'g', 'h', ...common]),
-    ]);
-    expect(leases.filter((lease) => lease !== null)).toHaveLength(1);
+    await rig.replica().locks.acquire(keyAt(2));
+    await rig.failure(wait, rig.locks.acquire(keysUpTo(length), { wait }));
+    expect(rig.backend.calls.map(({ key }) => key)).not.toContain(`interlock:${keyAt(3)}`);
+  });
+
+  it('with wait: 0 acquires free keys however long that takes', async () => {
+    const rig = new Rig();
+    const { locks } = rig.replica(distant(rig));
+    expect(await rig.within(2_000, locks.tryAcquire(keysUpTo(150)), ROUND_TRIP_MS)).not.toBeNull();
   });
 
   it.each([1, 4, Infinity])('ends with its wait, with %d requests at a time', async (maxConcurrency) => {
