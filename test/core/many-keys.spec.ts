@@ -23,7 +23,9 @@ function distant(rig: Rig, maxConcurrency = Infinity): RigOptions {
 }
 
 async function heldKeys({ locks }: ReturnType<Rig['replica']>): Promise<string[]> {
-  return (await Array.fromAsync(locks.list())).map(({ key }) => key).toSorted();
+  const keys: string[] = [];
+  for await (const { key } of locks.list()) keys.push(key);
+  return keys.toSorted();
 }
 
 afterEach(() => void jest.restoreAllMocks());
@@ -209,7 +211,9 @@ describe('a lease on many keys', () => {
 
   it('builds its keys and fences once', async () => {
     const lease = await setUp().locks.acquire(keys);
-    expect([lease.keys === lease.keys, lease.fences === lease.fences]).toEqual([true, true]);
+    const first = { keys: lease.keys, fences: lease.fences };
+    expect(lease.keys).toBe(first.keys);
+    expect(lease.fences).toBe(first.fences);
   });
 
   it('is not searched by each transaction or refused attempt under it', async () => {
