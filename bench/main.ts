@@ -1,19 +1,20 @@
 /**
  * `npm run bench`: compares this library with others on local servers. A full run stores bench/results.json and
- * regenerates docs/benchmarks.md and bench/results.md. The options are described in docs/contributing/benchmarks.md.
+ * regenerates the figures of the pages. The options are described in docs/contributing/benchmarks.md.
  */
 import { Console } from 'node:console';
 import { parseArgs } from 'node:util';
 import { Logger } from '@nestjs/common';
 import { choiceOf, countOf } from './harness/selection.js';
-import { compare } from './harness/sampling.js';
+import { failSafe, failureOf } from './harness/failures.js';
+import { compare, type Comparison } from './harness/sampling.js';
 import { scenarios } from './scenarios/index.js';
-import type { Results } from './scenarios/scenario.js';
+import { oursOf, type Scenario } from './scenarios/scenario.js';
 import { writePages } from './report/page.js';
 import { machine, print, sectionOf, type Report } from './report/sections.js';
 import { mergeResults, readResults, RESULTS_FILE, resultsOf } from './report/stored-results.js';
 import { Rig } from './harness/rig.js';
-import { Servers, serversOf } from './harness/servers.js';
+import { Servers } from './harness/servers.js';
 import { versions } from './report/versions.js';
 import { writeFormatted } from './report/write-formatted.js';
 
@@ -57,38 +58,47 @@ async function store(file: string, report: Report): Promise<void> {
   if (file === RESULTS_FILE) await writePages(results);
 }
 
-async function run(rig: Rig, title: string): Promise<Report> {
-  const all = new Map<string, Results>();
+const serverTitles = new Set<string>();
+let areServersApart = true;
+
+/** Uses fresh servers and workers, so a scenario's figures do not depend on what ran before it. */
+async function measure(scenario: Scenario): Promise<Comparison> {
+  const servers = await Servers.start(scenario.servers);
+  for (const title of servers.titles) serverTitles.add(title);
+  areServersApart &&= servers.areApart;
+  const rig = new Rig(servers, options.quick);
+  try {
+    return await compare(scenario, chosen(scenario.entries).map(failSafe), rounds, rig);
+  } finally {
+    await rig.close();
+    await servers.stop();
+  }
+}
+
+async function run(): Promise<Report> {
   const sections = [];
   for (const scenario of chosen(scenarios)) {
-    await rig.reset();
     const startedAt = performance.now();
-    const { results, remarks } = await compare(scenario, chosen(scenario.entries), rounds, rig);
-    all.set(scenario.name, results);
-    const tookMs = performance.now() - startedAt;
-    const section = sectionOf(scenario, results, remarks, all, tookMs);
-    if (!options.json) print(section);
+    const { results, remarks } = await measure(scenario).catch((error: unknown): Comparison => {
+      console.error(`${scenario.name} failed:`, error);
+      return {
+        results: new Map(),
+        remarks: new Map(scenario.entries.map(({ name }) => [name, failureOf(error)])),
+      };
+    });
+    if (oursOf(scenario.entries).some(({ name }) => remarks.has(name))) process.exitCode = 1;
+    const section = sectionOf(scenario, results, remarks, performance.now() - startedAt);
+    if (!options.json) print({ ...section, title: `${section.name}: ${section.title}` });
     sections.push(section);
   }
-  return { machine: title, sections };
+  return { machine: machine(serverTitles, areServersApart), sections };
 }
 
 // Nest logs to standard output, where a warning would corrupt the JSON.
 Logger.overrideLogger(new Console(process.stderr));
 
-const servers = await Servers.start(chosen(scenarios).flatMap(serversOf));
-const rig = new Rig(servers, options.quick);
-try {
-  const title = machine(servers);
-  if (!options.json) console.log(title);
-  const report = await run(rig, title);
-  const file = fileToWrite();
-  if (file !== undefined) await store(file, report);
-  if (options.json) console.log(JSON.stringify(report, undefined, 2));
-  else if (file !== undefined) console.log(`\nwritten to ${file}`);
-} finally {
-  await rig.close();
-  await servers.stop();
-}
-// timers of other libraries would keep the process alive for half a minute
-process.exit();
+const report = await run();
+const file = fileToWrite();
+if (file !== undefined) await store(file, report);
+if (options.json) console.log(JSON.stringify(report, undefined, 2));
+else console.log(`\n${report.machine}${file === undefined ? '' : `\nwritten to ${file}`}`);

@@ -11,8 +11,8 @@ export interface TaskRequest {
 
 export type TaskResponse = { readonly answer: unknown } | { readonly failure: string };
 
-/** The timeout of a task. */
-const LIMIT_MS = 120_000;
+/** The timeout of a task, which is what a library that hangs adds to a scenario. */
+const LIMIT_MS = 45_000;
 
 /** One library would flood the output with this warning. */
 const QUIETER = '--disable-warning=MaxListenersExceededWarning';
@@ -34,12 +34,9 @@ function startWorker(url: string): ChildProcess {
 export class Replica {
   private readonly child: ChildProcess;
 
-  /**
-   * @param apart keeps it off the server's core
-   * @param start starts a worker in another runtime
-   */
-  constructor(url: string, apart = false, start = startWorker) {
-    this.child = start(url);
+  /** @param apart keeps it off the server's core */
+  constructor(url: string, apart = false) {
+    this.child = startWorker(url);
     if (this.child.pid !== undefined && !apart) spread(this.child.pid);
   }
 
@@ -51,16 +48,6 @@ export class Replica {
     if ('failure' in response)
       throw new Error(`A process of the bench failed in "${task}": ${response.failure}`);
     return response.answer as Awaited<ReturnType<Tasks[Name]>>;
-  }
-
-  /** Runs `work` while this process is paused. */
-  async whileFrozen<Result>(work: () => Promise<Result>): Promise<Result> {
-    this.child.kill('SIGSTOP');
-    try {
-      return await work();
-    } finally {
-      this.child.kill('SIGCONT');
-    }
   }
 
   async kill(): Promise<void> {

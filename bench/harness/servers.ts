@@ -2,8 +2,7 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { Redis } from 'ioredis';
-import { ensure, obtain } from '../../scripts/servers/prerequisites.mjs';
-import { EtcdServer } from '../../test/support/servers/etcd-server.js';
+import { ensure } from '../../scripts/servers/prerequisites.mjs';
 import { MariadbServer } from '../../test/support/servers/mariadb-server.js';
 import { MongodbServer } from '../../test/support/servers/mongodb-server.js';
 import { Pgbouncer } from '../../test/support/servers/pgbouncer.js';
@@ -11,58 +10,46 @@ import { PostgresServer } from '../../test/support/servers/postgres-server.js';
 import { RedisQuorum } from '../../test/support/servers/redis-quorum.js';
 import { RedisServer } from '../../test/support/servers/redis-server.js';
 import { until } from '../../test/support/until.js';
-import { ZookeeperServer } from '../../test/support/servers/zookeeper-server.js';
 import type { ServerName } from '../libraries/library.js';
 import { pinServer } from './cores.js';
 import { cpuTimeMs } from '../meters/cpu-time.js';
 
 interface Server {
   readonly url: string;
-  /** Its name and version. */
-  readonly title: string;
+  /** Its name and version, unless another server has the same. */
+  readonly title?: string;
   /** Whether it has a core of its own. */
   readonly apart: boolean;
   readonly processIds: readonly number[];
-  /** Pauses one node of a multi-node server. */
-  freeze?(nth: number): void;
-  thaw?(nth: number): void;
   stop(): Promise<void>;
 }
 
+const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
+
 const START: Readonly<Record<ServerName, () => Promise<Server>>> = {
   redis: startRedis,
-  twin: async () => ({ ...(await startRedis()), title: 'its twin' }),
   replicated: startReplicated,
   quorum: startQuorum,
   postgres: startPostgres,
   pgbouncer: startPgbouncer,
   mariadb: startMariadb,
-  zookeeper: startZookeeper,
-  etcd: startEtcd,
   mongodb: startMongodb,
-  'durable-redis': async () =>
-    withLatency(await startRedis('--appendonly', 'yes', '--appendfsync', 'always')),
   'durable-postgres': async () =>
     withLatency(await startPostgres('fsync=on', 'synchronous_commit=on', 'full_page_writes=on')),
   'durable-mariadb': async () => withLatency(await startMariadb('--innodb-flush-log-at-trx-commit=1')),
 };
 
-/** The servers that a scenario needs. */
-export function serversOf(needs: { server?: ServerName; moreServers?: readonly ServerName[] }): ServerName[] {
-  return [needs.server ?? 'redis', ...(needs.moreServers ?? [])];
-}
-
-/** Starts the benchmark's servers, and stops them even on an interrupt. */
+/** Starts a scenario's servers, and stops them even on an interrupt. */
 export class Servers {
   private readonly running = new Map<ServerName, Server>();
 
+  private readonly onSignal = (): void => void this.stop().finally(() => process.exit(1));
+
   /** Always starts Redis. */
-  static async start(names: Iterable<ServerName>): Promise<Servers> {
+  static async start(names: readonly ServerName[] = []): Promise<Servers> {
     await ensure();
     const servers = new Servers();
-    for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-      process.once(signal, () => void servers.stop().finally(() => process.exit(1)));
-    }
+    for (const signal of SIGNALS) process.once(signal, servers.onSignal);
     try {
       for (const name of new Set<ServerName>(['redis', ...names]))
         servers.running.set(name, await START[name]());
@@ -79,25 +66,13 @@ export class Servers {
     return server.url;
   }
 
-  /** Runs `work` while some nodes are paused. */
-  async whileFrozen<Result>(name: ServerName, many: number, work: () => Promise<Result>): Promise<Result> {
-    const server = this.running.get(name);
-    const frozen = Array.from({ length: many }, (_, nth) => nth);
-    for (const nth of frozen) server?.freeze?.(nth);
-    try {
-      return await work();
-    } finally {
-      for (const nth of frozen) server?.thaw?.(nth);
-    }
-  }
-
   /** Processor time of a server so far. */
   cpuMsOf(name: ServerName): number {
     return cpuTimeMs(this.running.get(name)?.processIds ?? []);
   }
 
   get titles(): readonly string[] {
-    return [...this.running.values()].map(({ title }) => title);
+    return [...this.running.values()].flatMap(({ title }) => title ?? []);
   }
 
   get areApart(): boolean {
@@ -107,6 +82,7 @@ export class Servers {
   async stop(): Promise<void> {
     await Promise.all([...this.running.values()].map((server) => server.stop()));
     this.running.clear();
+    for (const signal of SIGNALS) process.off(signal, this.onSignal);
   }
 }
 
@@ -120,11 +96,11 @@ async function withLatency(server: Server): Promise<Server> {
     proxy.kill();
     return server.stop();
   };
-  return { ...server, url: url.href, title: `${server.title} with fsync`, stop };
+  return { ...server, url: url.href, stop };
 }
 
-async function startRedis(...settings: string[]): Promise<Server> {
-  const server = await RedisServer.start(...settings);
+async function startRedis(): Promise<Server> {
+  const server = await RedisServer.start();
   const client = new Redis(server.url);
   const info = await client.info('server');
   await client.quit();
@@ -149,7 +125,6 @@ async function startReplicated(): Promise<Server> {
   return {
     url: primary.url,
     processIds: servers.map(({ processId }) => processId),
-    title: 'one with a replica',
     apart: servers.every(({ processId }) => pinServer(processId)),
     stop: () => pair.stop(),
   };
@@ -162,10 +137,7 @@ async function startQuorum(): Promise<Server> {
   return {
     url: urls.join(),
     processIds: servers.map(({ processId }) => processId),
-    title: `${servers.length} more of them`,
     apart: servers.every(({ processId }) => pinServer(processId)),
-    freeze: (nth) => quorum.server(nth).freeze(),
-    thaw: (nth) => quorum.server(nth).thaw(),
     stop: () => quorum.stop(),
   };
 }
@@ -191,7 +163,7 @@ async function startPgbouncer(): Promise<Server> {
   const pooler = await Pgbouncer.start(server);
   const { processIds } = server;
   const stop = (): Promise<void> => pooler.stop().finally(() => server.stop());
-  return { url: pooler.url, processIds, title: 'PgBouncer', apart: processIds.every(pinServer), stop };
+  return { url: pooler.url, processIds, apart: processIds.every(pinServer), stop };
 }
 
 async function startMariadb(...settings: string[]): Promise<Server> {
@@ -207,34 +179,9 @@ async function startMariadb(...settings: string[]): Promise<Server> {
   };
 }
 
-async function startZookeeper(): Promise<Server> {
-  await obtain(['curator']);
-  const server = await ZookeeperServer.start('tickTime=2000');
-  const { processIds } = server;
-  return {
-    url: server.url,
-    processIds,
-    title: `ZooKeeper ${/version: ([\d.]+)/.exec(await server.ask('srvr'))?.[1]}`,
-    apart: processIds.every(pinServer),
-    stop: () => server.stop(),
-  };
-}
-
-async function startEtcd(): Promise<Server> {
-  const server = await EtcdServer.start('--heartbeat-interval=100', '--election-timeout=1000');
-  const { processIds } = server;
-  return {
-    url: server.url,
-    processIds,
-    title: `etcd ${await server.version()}`,
-    apart: processIds.every(pinServer),
-    stop: () => server.stop(),
-  };
-}
-
 async function startMongodb(): Promise<Server> {
   await ensure(['mongodb']);
-  const server = await MongodbServer.startReplicatedOnDisk();
+  const server = await MongodbServer.startReplicated();
   const { processIds } = server;
   return {
     url: server.url,

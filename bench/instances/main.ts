@@ -1,6 +1,6 @@
 /**
- * Counts the connections, requests and bytes of many instances on one server, for docs/operations/capacity.md. It
- * measures no times, so all instances share this process.
+ * Counts the connections, requests and bytes of many instances on one server. It measures no times, so all
+ * instances share this process.
  */
 import { createRequire } from 'node:module';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -39,8 +39,7 @@ const BACKENDS: Readonly<Record<string, Backend>> = {
   etcd: {
     start: () => EtcdServer.start('--heartbeat-interval=100', '--election-timeout=1000'),
     countInDriver: () => {
-      // the library's copy, not the one in this folder
-      const require = createRequire(new URL('../../package.json', import.meta.url));
+      const require = createRequire(import.meta.url);
       const { Client } = require('@grpc/grpc-js') as { Client: { prototype: object } };
       countCalls(Client.prototype, 'makeUnaryRequest', 'makeBidiStreamRequest');
     },
@@ -58,7 +57,7 @@ async function measure(name: string, backend: Backend, instances: number): Promi
   const jobs = { count: JOBS, cron: `${tick.getSeconds()} ${tick.getMinutes()} * * * *` };
   try {
     for (let started = 0; started < instances; started++)
-      await startIdle({ url, features: ['election', 'job'], queues: 0, jobs });
+      await startIdle({ url, prefix: 'interlock', features: ['election', 'job'], queues: 0, jobs });
     const untilTickMs = tick.getTime() - Date.now();
     if (untilTickMs < MIN_IDLE_MS) throw new Error('The instances started too slowly; use fewer.');
     await sleep(untilTickMs - (COUNT_SECONDS + 3) * 1_000);

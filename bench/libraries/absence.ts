@@ -1,7 +1,7 @@
-import type { Library } from './library.js';
+import type { LockLibrary } from './library.js';
 
 /** Returns why a library cannot run here, or undefined if it can. */
-export async function whyAbsent({ load }: Pick<Library<unknown>, 'load'>): Promise<string | undefined> {
+export async function whyAbsent({ load }: Pick<LockLibrary, 'load'>): Promise<string | undefined> {
   try {
     await load();
     return undefined;

@@ -2,8 +2,8 @@ import { createHash, randomUUID } from 'node:crypto';
 import { Redis } from 'ioredis';
 import { pollUntilGranted, type OpenLocks } from './library.js';
 
-export const COMPARE_AND_DELETE = `if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0`;
-export const SHA = createHash('sha1').update(COMPARE_AND_DELETE).digest('hex');
+const COMPARE_AND_DELETE = `if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0`;
+const SHA = createHash('sha1').update(COMPARE_AND_DELETE).digest('hex');
 
 /** SET NX PX, and a compare-and-delete script. */
 export const openBare = asking();

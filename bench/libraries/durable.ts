@@ -1,31 +1,31 @@
-import type { LibraryGroup, LockLibrary, ServerName } from './library.js';
-import { onMariadb, onPostgres } from './databases.js';
+/** The SQL locks of the production profile. `bare` has one statement to acquire and one to release. */
+import { libraryOn, type LockLibrary } from './library.js';
 
 export const SMALL_POOL = 'interlock, 4 connections';
-
-/** Points the named libraries of a group at another server. */
-export function movedTo(server: ServerName, { libraries }: LibraryGroup, ...names: string[]): LockLibrary[] {
-  return libraries.filter(({ name }) => names.includes(name)).map((library) => ({ ...library, server }));
-}
+export const ADVISORY = 'advisory lock';
 
 export const onDurablePostgres: readonly LockLibrary[] = [
-  ...movedTo('durable-postgres', onPostgres, 'interlock'),
-  {
-    name: SMALL_POOL,
-    server: 'durable-postgres',
-    renews: true,
-    load: async () => (await import('./postgres/interlock.js')).openSmallPool,
-  },
-  ...movedTo('durable-postgres', onPostgres, 'bare', 'pg_advisory_lock', 'verrou, Kysely'),
+  libraryOn(
+    'durable-postgres',
+    'interlock',
+    async () => (await import('./postgres/interlock.js')).openInterlock,
+  ),
+  libraryOn(
+    'durable-postgres',
+    SMALL_POOL,
+    async () => (await import('./postgres/interlock.js')).openSmallPool,
+  ),
+  libraryOn('durable-postgres', 'bare', async () => (await import('./postgres/bare.js')).openBare),
+  libraryOn('durable-postgres', ADVISORY, async () => (await import('./postgres/advisory.js')).openAdvisory),
+  libraryOn('durable-postgres', 'verrou', async () => (await import('./postgres/verrou.js')).openVerrou),
 ];
 
 export const onDurableMariadb: readonly LockLibrary[] = [
-  ...movedTo('durable-mariadb', onMariadb, 'interlock'),
-  {
-    name: SMALL_POOL,
-    server: 'durable-mariadb',
-    renews: true,
-    load: async () => (await import('./mariadb/interlock.js')).openSmallPool,
-  },
-  ...movedTo('durable-mariadb', onMariadb, 'bare', 'GET_LOCK', 'verrou, Kysely'),
+  libraryOn(
+    'durable-mariadb',
+    'interlock',
+    async () => (await import('./mariadb/interlock.js')).openInterlock,
+  ),
+  libraryOn('durable-mariadb', 'bare', async () => (await import('./mariadb/bare.js')).openBare),
+  libraryOn('durable-mariadb', ADVISORY, async () => (await import('./mariadb/get-lock.js')).openGetLock),
 ];

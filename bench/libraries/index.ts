@@ -1,110 +1,72 @@
-import { idOf, type LockLibrary, type LibraryGroup } from './library.js';
-import { databases } from './databases.js';
-import { movedTo, onDurableMariadb, onDurablePostgres } from './durable.js';
-import { etcdctl, onEtcd } from './etcd.js';
-import { onMongodb } from './mongodb.js';
-import { onQuorum } from './quorum.js';
-import { safeties } from './safeties.js';
+import { onDurableMariadb, onDurablePostgres } from './durable.js';
+import { idOf, libraryOn, WITH_REPLICA, type LockLibrary } from './library.js';
 import { sharedOnPostgres, sharedOnRedis } from './shared-key.js';
-import { onZookeeper, watch } from './zookeeper.js';
 
-export const interlock: LockLibrary = {
-  name: 'interlock',
-  server: 'redis',
-  load: async () => (await import('./interlock.js')).openInterlock,
-  renews: true,
-};
+export const interlock = libraryOn(
+  'redis',
+  'interlock',
+  async () => (await import('./interlock.js')).openInterlock,
+);
+
+/** The same settings, on a primary that has a replica. By default, a grant waits for its acknowledgement. */
+export const withReplica: LockLibrary = { ...interlock, name: WITH_REPLICA, server: 'replicated' };
+
+export const onQuorum = libraryOn(
+  'quorum',
+  'interlock, Redlock',
+  async () => (await import('./interlock.js')).openRedlock,
+);
+
+export const withLocalHandoff = libraryOn(
+  'redis',
+  'interlock, localHandoff',
+  async () => (await import('./interlock.js')).openWithLocalHandoff,
+);
 
 /** The minimal lock, which is the baseline. */
-export const bare: LockLibrary = {
-  name: 'bare',
-  server: 'redis',
-  load: async () => (await import('./bare.js')).openBare,
-  renews: false,
-};
+export const bare = libraryOn('redis', 'bare', async () => (await import('./bare.js')).openBare);
 
-export const libraries: readonly LockLibrary[] = [
-  interlock,
-  bare,
+/** A typical hand-written lock. */
+export const fastPolling = libraryOn(
+  'redis',
+  'bare, 10 ms polling',
+  async () => (await import('./bare.js')).openImpatient,
+);
+
+export const redisSemaphore = libraryOn(
+  'redis',
+  'redis-semaphore',
+  async () => (await import('./redis-semaphore.js')).openRedisSemaphore,
+);
+
+/** The other lock libraries for Redis. */
+export const peers: readonly LockLibrary[] = [
+  redisSemaphore,
+  libraryOn('redis', 'redlock', async () => (await import('./redlock.js')).openRedlock),
+  libraryOn(
+    'redis',
+    'redlock-universal',
+    async () => (await import('./redlock-universal.js')).openRedlockUniversal,
+  ),
+  libraryOn('redis', 'verrou', async () => (await import('./verrou.js')).openVerrou),
   {
-    name: 'redlock',
-    server: 'redis',
-    load: async () => (await import('./redlock.js')).openRedlock,
-    renews: true,
-  },
-  {
-    name: 'redlock-universal',
-    server: 'redis',
-    load: async () => (await import('./redlock-universal.js')).openRedlockUniversal,
-    renews: true,
-  },
-  {
-    name: 'redis-semaphore',
-    server: 'redis',
-    load: async () => (await import('./redis-semaphore.js')).openRedisSemaphore,
-    renews: true,
-  },
-  {
-    name: 'verrou',
-    server: 'redis',
-    load: async () => (await import('./verrou.js')).openVerrou,
-    renews: false,
-  },
-  {
-    name: 'node-redisson',
-    server: 'redis',
-    load: async () => (await import('./node-redisson.js')).openNodeRedisson,
-    renews: true,
+    ...libraryOn('redis', 'node-redisson', async () => (await import('./node-redisson.js')).openNodeRedisson),
     leaksTimers: true,
   },
 ];
 
-/** The lower bound for handoffs. */
-export const blpop: LockLibrary = {
-  name: 'BLPOP',
-  server: 'redis',
-  load: async () => (await import('./blpop.js')).openBlpop,
-  renews: false,
-};
+/** The rows of a comparison on Redis. */
+export const onRedis: readonly LockLibrary[] = [interlock, withReplica, bare, ...peers];
 
-/** With local handoff, for hot keys. */
-export const withTurns: LockLibrary = {
-  name: 'interlock, turns',
-  server: 'redis',
-  load: async () => (await import('./interlock.js')).openWithTurns,
-  renews: true,
-};
-
-/** This library on a second, empty server. */
-export const twin: LockLibrary = { ...interlock, server: 'twin' };
-
-/** A typical hand-written lock. */
-export const fastPolling: LockLibrary = {
-  name: 'bare, asks every 10 ms',
-  server: 'redis',
-  load: async () => (await import('./bare.js')).openImpatient,
-  renews: false,
-};
-
-export const onRedis: LibraryGroup = { server: 'redis', libraries, bare };
-
-export const onDurableRedis = movedTo('durable-redis', onRedis, 'interlock', 'bare', 'verrou');
-
-const fields = [onRedis, onQuorum, onZookeeper, onEtcd, onMongodb, ...databases];
 const allLibraries = [
-  withTurns,
-  twin,
+  ...onRedis,
+  onQuorum,
+  withLocalHandoff,
   fastPolling,
-  blpop,
-  watch,
-  etcdctl,
-  ...safeties,
   ...sharedOnRedis,
   ...sharedOnPostgres,
-  ...onDurableRedis,
   ...onDurablePostgres,
   ...onDurableMariadb,
-  ...fields.flatMap((field) => field.libraries),
 ];
 
 export function libraryOf(id: string): LockLibrary {

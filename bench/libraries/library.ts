@@ -1,59 +1,46 @@
-import type { ChildProcess } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 export type ServerName =
   | 'redis'
-  | 'twin'
   | 'replicated'
   | 'quorum'
   | 'postgres'
   | 'pgbouncer'
   | 'mariadb'
-  | 'zookeeper'
-  | 'etcd'
   | 'mongodb'
-  | 'durable-redis'
   | 'durable-postgres'
   | 'durable-mariadb';
 
 /** A library under comparison. Only the processes that measure it load its code. */
-export interface Library<Open> {
+export interface LockLibrary {
   /** The label of its row. */
   readonly name: string;
   readonly server: ServerName;
   /** Rejects if it cannot be loaded. */
-  load(): Promise<Open>;
-  /** Starts a worker in another runtime that speaks the same protocol. */
-  start?(url: string): ChildProcess;
+  load(): Promise<OpenLocks>;
   /**
    * Whether it leaks timers that keep sending commands. If so, its workers are replaced after each contended sample.
    */
   readonly leaksTimers?: boolean;
 }
 
-/** A lock library. */
-export interface LockLibrary extends Library<OpenLocks> {
-  /** Whether it renews locks automatically. */
-  readonly renews: boolean;
+export function libraryOn(server: ServerName, name: string, load: LockLibrary['load']): LockLibrary {
+  return { name, server, load };
 }
+
+/** The label of this library on a Redis primary that has a replica. */
+export const WITH_REPLICA = 'interlock, one replica';
 
 /** Opens a client with its own connections, as an application instance would. */
 export type OpenLocks = (url: string, ttlMs: number) => Promise<LockInstance>;
 
 /** The operations that all lock libraries share. */
 export interface LockInstance {
-  /** Waits without a timeout and returns the function that releases the lock. */
+  /** Waits for the lock and returns the function that releases it. */
   acquire(key: string): Promise<Release>;
-  /** Acquires with automatic renewal, if `acquire` does not renew. */
-  hold?(key: string): Promise<Release>;
+  /** Runs an empty callback under the lock, if that is the library's usual call. */
+  readonly cycle?: (key: string) => Promise<unknown>;
   close(): Promise<unknown>;
-}
-
-/** The libraries for one server, and their baseline. */
-export interface LibraryGroup {
-  readonly server: ServerName;
-  readonly libraries: readonly LockLibrary[];
-  readonly bare: LockLibrary;
 }
 
 /** Rejects, or resolves with false, when the lock had been lost. */
@@ -76,26 +63,4 @@ export function idOf({ server, name }: Pick<LockLibrary, 'server' | 'name'>): st
 /** Polls with jitter until the lock is granted. */
 export async function pollUntilGranted(ask: () => Promise<boolean>, everyMs = RETRY_MS): Promise<void> {
   while (!(await ask())) await sleep(everyMs * (0.5 + Math.random()));
-}
-
-/**
- * Adapts a callback API: acquires, and returns the function that ends the callback.
- *
- * @param using runs the callback under the lock and resolves after the release
- */
-export function holdBy(
-  using: (callback: (stillHeld: () => boolean) => Promise<boolean>) => Promise<boolean>,
-): Promise<Release> {
-  return new Promise((resolve, reject) => {
-    const given = using(
-      (stillHeld) =>
-        new Promise((end) => {
-          resolve(() => {
-            end(stillHeld());
-            return given;
-          });
-        }),
-    );
-    given.catch(reject);
-  });
 }

@@ -5,6 +5,8 @@ function assertHeld(wasHeld: boolean): void {
   if (!wasHeld) throw new Error('A lock was lost before its release.');
 }
 
+async function doNothing(): Promise<void> {}
+
 /** Uses `LockService` without a Nest application. */
 export function through(
   backendAt: (url: string) => LockBackend,
@@ -15,7 +17,6 @@ export function through(
     const locks = new LockService(backendAt(url), {
       prefix: 'interlock',
       ttl: ttlMs,
-      wait: Infinity,
       ...settings,
     });
     await locks.start();
@@ -24,6 +25,7 @@ export function through(
         const lease = await locks.acquire(key, options);
         return () => lease.release().then(assertHeld);
       },
+      cycle: (key) => locks.using(key, options ?? {}, doNothing),
       close: () => locks.stop(),
     };
   };

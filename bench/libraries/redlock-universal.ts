@@ -1,6 +1,6 @@
 import { Redis } from 'ioredis';
 import { createLock, IoredisAdapter, type Lock } from 'redlock-universal';
-import { holdBy, RETRY_MS, type OpenLocks } from './library.js';
+import { RETRY_MS, type OpenLocks } from './library.js';
 
 /** Without its circuit breaker, which would send a PING for each lock. */
 export const openRedlockUniversal: OpenLocks = (url, ttlMs) => {
@@ -21,7 +21,6 @@ export const openRedlockUniversal: OpenLocks = (url, ttlMs) => {
       const handle = await lock.acquire();
       return () => lock.release(handle);
     },
-    hold: (key) => holdBy((callback) => lockOf(key).using((signal) => callback(() => !signal.aborted))),
     close: () => client.quit(),
   });
 };

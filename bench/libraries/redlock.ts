@@ -1,6 +1,6 @@
 import { Redis } from 'ioredis';
 import Redlock from 'redlock';
-import { holdBy, RETRY_MS, type OpenLocks } from './library.js';
+import { RETRY_MS, type OpenLocks } from './library.js';
 
 export const openRedlock: OpenLocks = (url, ttlMs) => {
   const locks = new Redlock([new Redis(url)], {
@@ -13,8 +13,6 @@ export const openRedlock: OpenLocks = (url, ttlMs) => {
       const lock = await locks.acquire([key], ttlMs);
       return () => lock.release();
     },
-    hold: (key) =>
-      holdBy((callback) => locks.using([key], ttlMs, (signal) => callback(() => !signal.aborted))),
     close: () => locks.quit(),
   });
 };

@@ -1,22 +1,18 @@
 /** Read locks and semaphores, which many callers hold at once. */
-import type { LockLibrary, ServerName } from './library.js';
-
-function library(server: ServerName, name: string, load: LockLibrary['load']): LockLibrary {
-  return { name, server, load, renews: false };
-}
+import { libraryOn, type LockLibrary } from './library.js';
 
 export const sharedOnPostgres: readonly LockLibrary[] = [
-  library(
+  libraryOn(
     'durable-postgres',
     'interlock, read lock',
     async () => (await import('./postgres/interlock.js')).openReadLock,
   ),
-  library(
+  libraryOn(
     'durable-postgres',
     'interlock, semaphore',
     async () => (await import('./postgres/interlock.js')).openSemaphore,
   ),
-  library(
+  libraryOn(
     'durable-postgres',
     'pg_advisory_lock_shared',
     async () => (await import('./postgres/advisory.js')).openSharedAdvisory,
@@ -24,8 +20,8 @@ export const sharedOnPostgres: readonly LockLibrary[] = [
 ];
 
 export const sharedOnRedis: readonly LockLibrary[] = [
-  library('redis', 'interlock, semaphore', async () => (await import('./interlock.js')).openSemaphore),
-  library(
+  libraryOn('redis', 'interlock, semaphore', async () => (await import('./interlock.js')).openSemaphore),
+  libraryOn(
     'redis',
     'redis-semaphore, semaphore',
     async () => (await import('./redis-semaphore.js')).openSemaphore,

@@ -9,7 +9,7 @@ import { root } from '../../scripts/run.mjs';
 import { ensure } from '../../scripts/servers/prerequisites.mjs';
 import { choiceOf, countOf } from '../harness/selection.js';
 import { compare, type Comparison } from '../harness/sampling.js';
-import type { Scenario, Entry } from '../scenarios/scenario.js';
+import { oursOf, type Scenario, type Entry } from '../scenarios/scenario.js';
 import { scenarios } from '../scenarios/index.js';
 import { print, show } from '../report/sections.js';
 import { changesOf } from './changes.js';
@@ -57,12 +57,6 @@ const trees = [
   { name: 'before', tree: await makeTree(join(folder, 'old'), commit) },
   { name: 'now', tree: await makeTree(join(folder, 'new')) },
 ];
-
-/** If no entry is named after this library, all of them measure it. */
-function oursOf(entries: readonly Entry[]): readonly Entry[] {
-  const named = entries.filter((entry) => entry.name.includes('interlock'));
-  return named.length > 0 ? named : entries;
-}
 
 /** Uses fresh servers and processes, because one of two identical processes can stay faster for its whole life. */
 async function playSet(scenario: Scenario, entries: readonly Entry[], nth: number): Promise<Comparison[]> {

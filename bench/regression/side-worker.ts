@@ -2,12 +2,12 @@
 import { scenarios } from '../scenarios/index.js';
 import { collectGarbage } from '../meters/garbage.js';
 import { Rig } from '../harness/rig.js';
-import { Servers, serversOf } from '../harness/servers.js';
+import { Servers } from '../harness/servers.js';
 
 const [name, pace] = process.argv.slice(2);
 const scenario = scenarios.find((one) => one.name === name);
 if (!scenario) throw new Error(`There is no scenario "${name}".`);
-const servers = await Servers.start(serversOf(scenario));
+const servers = await Servers.start(scenario.servers);
 const rig = new Rig(servers, pace === 'quick');
 
 async function end(): Promise<never> {

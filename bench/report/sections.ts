@@ -1,6 +1,5 @@
 import { cpus, totalmem } from 'node:os';
 import type { Target, Scenario, Results } from '../scenarios/scenario.js';
-import type { Servers } from '../harness/servers.js';
 
 export interface Report {
   readonly machine: string;
@@ -37,7 +36,6 @@ export function sectionOf(
   scenario: Scenario,
   results: Results,
   remarks: ReadonlyMap<string, string>,
-  all: ReadonlyMap<string, Results>,
   tookMs: number,
 ): Section {
   const { name, title, columns, targets, entries } = scenario;
@@ -58,13 +56,15 @@ export function sectionOf(
     figures: Object.fromEntries(figures) as Section['figures'],
     remarks: Object.fromEntries(remarks),
     table: { head: ['', ...columns.map((column) => column.title)], rows },
-    bars: targets.map((bar) => evaluate(bar, results, all)).filter(({ figure }) => Number.isFinite(figure)),
+    bars: targets.map((bar) => evaluate(bar, results)),
   };
 }
 
-function evaluate(bar: Target, results: Results, all: ReadonlyMap<string, Results>): TargetResult {
-  const figure = bar.figure(results, all);
-  const passes = bar.side === 'at most' ? figure <= bar.limit : figure >= bar.limit;
+/** A target without a figure, as after a failure, is missed. */
+function evaluate(bar: Target, results: Results): TargetResult {
+  const figure = bar.figure(results);
+  const passes =
+    Number.isFinite(figure) && (bar.side === 'at most' ? figure <= bar.limit : figure >= bar.limit);
   return { title: `${bar.title}: ${show(figure, bar.digits)} (${bar.side} ${bar.limit})`, figure, passes };
 }
 
@@ -89,10 +89,10 @@ export function print({
 }
 
 /** Describes the hardware and servers. */
-export function machine({ titles, areApart }: Servers): string {
+export function machine(titles: ReadonlySet<string>, areApart: boolean): string {
   const [cpu, ...more] = cpus();
   const memory = Math.round(totalmem() / 2 ** 30);
-  return `${more.length + 1} × ${cpu?.model.trim() ?? 'unknown processor'}, ${memory} GiB; Node ${process.versions.node}, ${titles.join(', ')} on ${areApart ? 'a core of their own' : 'any core'}, loopback`;
+  return `${more.length + 1} × ${cpu?.model.trim() ?? 'unknown processor'}, ${memory} GiB; Node ${process.versions.node}, ${[...titles].join(', ')} on ${areApart ? 'a core of their own' : 'any core'}, loopback`;
 }
 
 export function show(figure: number, digits: number): string {

@@ -5,6 +5,7 @@ import type { TargetResult, Report, Table } from './sections.js';
 export const RESULTS_FILE = fileURLToPath(new URL('../results.json', import.meta.url));
 
 interface Environment {
+  readonly date: string;
   readonly machine: string;
   readonly packages: readonly string[];
 }
@@ -16,8 +17,6 @@ export interface StoredResults extends Environment {
 
 interface StoredScenario {
   readonly title: string;
-  /** Null if the date was not recorded. */
-  readonly date: string | null;
   /** Set by a partial update, which may have run elsewhere. */
   readonly environment?: Environment;
   readonly table: Table;
@@ -35,9 +34,9 @@ export function resultsOf(
 ): StoredResults {
   const scenarios = sections.map(({ name, title, table, bars }): [string, StoredScenario] => [
     name,
-    { title, date, table, targets: bars.map((bar) => ({ title: bar.title, passes: bar.passes })) },
+    { title, table, targets: bars.map((bar) => ({ title: bar.title, passes: bar.passes })) },
   ]);
-  return { machine, packages, scenarios: Object.fromEntries(scenarios) };
+  return { date, machine, packages, scenarios: Object.fromEntries(scenarios) };
 }
 
 /** Replaces the scenarios that were measured again and keeps the others. */

@@ -13,13 +13,8 @@ const PACKAGES = [
   'node-redisson',
   'murlock',
   '@anchan828/nest-redlock',
-  'bullmq',
-  'graphile-worker',
-  'pg-boss',
   'pg',
   'mysql2',
-  'mongodb',
-  'knex',
   'kysely',
   '@nestjs/core',
 ];

@@ -1,45 +1,68 @@
-import type { LockInstance } from '../libraries/library.js';
-import { libraries } from '../libraries/index.js';
-import { callsColumn, spreadColumns, ratioColumn, ratioTo } from './columns.js';
-import { entriesOf, type Scenario } from './scenario.js';
+/** Concurrent callers in one process on Redis, each with a key of its own. */
+import { onRedis, peers, redisSemaphore } from '../libraries/index.js';
+import { idOf } from '../libraries/library.js';
+import { ratio } from '../meters/stats.js';
+import {
+  callsColumn,
+  extraColumn,
+  extraOf,
+  fastestPeerColumn,
+  ratioColumn,
+  spreadColumns,
+} from './columns.js';
+import { entriesOf, targetOf, type Column, type Scenario, type Target } from './scenario.js';
 
-const CALLERS = 64;
+/** Per sample, shared among the callers. */
+const CYCLES = 7_680;
+const CLIENT_CPU = 'client CPU µs/lock';
+const SERVER_CPU = 'server CPU µs/lock';
 
-async function cycles(locks: LockInstance, key: string, times: number): Promise<void> {
-  for (let time = 0; time < times; time++) {
-    const release = await locks.acquire(key);
-    await release();
-  }
-}
+const timesSemaphore = ratioColumn(redisSemaphore.name);
 
-export const callers: Scenario = {
-  name: 'callers',
-  title: `${CALLERS} callers at once, each with a key of its own`,
-  samples: 2,
-  columns: [...spreadColumns('cycles/ms', 1), ratioColumn('bare'), callsColumn],
-  targets: [
-    {
-      title: `${CALLERS} callers, × the fastest of the others`,
-      digits: 2,
-      figure(results) {
-        const others = [...results.keys()].filter((name) => name !== 'interlock');
-        return Math.min(...others.map((name) => ratioTo('interlock', name, results)));
-      },
-      side: 'at least',
-      limit: 0.9,
-    },
-  ],
-  entries: entriesOf(libraries, async (library, rig) => {
-    const locks = await rig.instance(library);
-    const keys = Array.from({ length: CALLERS }, () => rig.freshKey());
-    const each = rig.size(100);
-    // warm-up: the first thousand cycles run at half speed
-    await Promise.all(keys.map((key) => cycles(locks, key, rig.size(30))));
-    const calls = rig.countCalls();
-    const startedAt = performance.now();
-    await Promise.all(keys.map((key) => cycles(locks, key, each)));
-    const tookMs = performance.now() - startedAt;
-    const acquisitions = CALLERS * each;
-    return { values: [acquisitions / tookMs], calls: calls(), acquisitions };
-  }),
+const serverCpuToBare: Column = {
+  title: 'server CPU × bare',
+  digits: 2,
+  figure: (name, results) => ratio(extraOf(SERVER_CPU, name, results), extraOf(SERVER_CPU, 'bare', results)),
 };
+
+export const callers: readonly Scenario[] = [
+  scenarioOf('callers', 64, [
+    targetOf(timesSemaphore, 'at least', 2),
+    targetOf(serverCpuToBare, 'at most', 0.5),
+  ]),
+  scenarioOf('callers-256', 256, [targetOf(timesSemaphore, 'at least', 2.5)]),
+];
+
+function scenarioOf(name: string, callers: number, targets: readonly Target[]): Scenario {
+  return {
+    name,
+    title: `${callers} callers on free keys`,
+    servers: ['replicated'],
+    samples: 2,
+    columns: [
+      ...spreadColumns('locks/s', 0),
+      timesSemaphore,
+      fastestPeerColumn(
+        '× fastest peer',
+        peers.map((peer) => peer.name),
+      ),
+      extraColumn(CLIENT_CPU, 1),
+      extraColumn(SERVER_CPU, 1),
+      serverCpuToBare,
+      { ...callsColumn, digits: 2 },
+    ],
+    targets,
+    entries: entriesOf(onRedis, async (library, rig) => {
+      const worker = rig.pinnedReplica(library);
+      const each = rig.size(CYCLES / callers);
+      await worker.run('ready', { library: idOf(library) });
+      const beforeMs = await rig.redisCpuMs(library.server);
+      const terms = { library: idOf(library), key: rig.freshKey(), callers, times: each };
+      const { tookMs, cpuUs, calls } = await worker.run('cycleConcurrently', terms);
+      const serverMs = (await rig.redisCpuMs(library.server)) - beforeMs;
+      const acquisitions = callers * each;
+      const extra = { [CLIENT_CPU]: cpuUs / acquisitions, [SERVER_CPU]: (1000 * serverMs) / acquisitions };
+      return { values: [(1000 * acquisitions) / tookMs], calls, acquisitions, extra };
+    }),
+  };
+}

@@ -2,7 +2,7 @@ import { median, quantile, ratio, sum } from '../meters/stats.js';
 import type { Column, Results } from './scenario.js';
 
 /** All values of all samples. */
-export function valuesOf(name: string, results: Results): number[] {
+function valuesOf(name: string, results: Results): number[] {
   return (results.get(name) ?? []).flatMap(({ values }) => values);
 }
 
@@ -12,7 +12,7 @@ export function mediansOf(name: string, results: Results): number[] {
 }
 
 /** The median ratio to `base`, sample by sample. */
-export function ratioTo(name: string, base: string, results: Results): number {
+function ratioTo(name: string, base: string, results: Results): number {
   return ratio(mediansOf(name, results), mediansOf(base, results));
 }
 
@@ -46,9 +46,19 @@ export function ratioColumn(base: string): Column {
   };
 }
 
+/** The ratio of rates to the fastest of those peers that have figures. */
+export function fastestPeerColumn(title: string, peers: readonly string[]): Column {
+  return {
+    title,
+    digits: 2,
+    figure: (name, results) =>
+      Math.min(...peers.filter((peer) => results.has(peer)).map((peer) => ratioTo(name, peer, results))),
+  };
+}
+
 export const callsColumn: Column = { title: 'calls/acquisition', digits: 1, figure: callsPerAcquisition };
 
-export function callsPerAcquisition(name: string, results: Results): number {
+function callsPerAcquisition(name: string, results: Results): number {
   const turns = results.get(name) ?? [];
   return sum(turns.map(({ calls }) => calls)) / sum(turns.map(({ acquisitions }) => acquisitions));
 }

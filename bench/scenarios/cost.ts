@@ -1,6 +1,5 @@
-import { median } from '../meters/stats.js';
 import type { Work } from '../tasks/cost.js';
-import { quantileColumn, mediansOf } from './columns.js';
+import { quantileColumn } from './columns.js';
 import type { Scenario, Entry } from './scenario.js';
 
 /**
@@ -8,10 +7,10 @@ import type { Scenario, Entry } from './scenario.js';
  * resolution.
  */
 const WORKS: readonly (readonly [title: string, work: Work, times: number])[] = [
-  ['a lock taken and given back', 'cycle', 5_000],
-  ['a hand-off between processes', 'hand-off', 2_000],
-  ['the renewal of a lease', 'renewal', 2_000],
-  ['a key waited for, a second', 'place', 1_000],
+  ['Uncontended acquire and release', 'cycle', 5_000],
+  ['Handoff between processes', 'hand-off', 2_000],
+  ['Renewal (every 10 s per lock, every 2 s per leadership)', 'renewal', 2_000],
+  ['One process waiting on one key, per second', 'place', 1_000],
 ];
 
 /** Server CPU time per operation, from which capacity follows. */
@@ -23,18 +22,11 @@ export const costs: readonly Scenario[] = [
 function costOf(server: 'redis' | 'postgres', name: string, where: string): Scenario {
   return {
     name,
-    title: `What ${where} works for it`,
-    server,
+    title: `CPU time of ${where} per operation`,
+    servers: [server],
     rounds: 3,
     warmUp: false,
-    columns: [
-      quantileColumn('server CPU µs', 0.5, 1),
-      {
-        title: 'a second, on one core',
-        digits: 0,
-        figure: (entry, results) => 1_000_000 / median(mediansOf(entry, results)),
-      },
-    ],
+    columns: [quantileColumn('server CPU µs', 0.5, 1)],
     targets: [],
     entries: WORKS.map(([title, work, times]): Entry => ({
       name: title,

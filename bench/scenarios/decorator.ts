@@ -32,7 +32,7 @@ class Shop {}
 export const decorator: Scenario = {
   name: 'decorator',
   title: 'A locked method, on the memory backend',
-  samples: 4,
+  samples: 2,
   columns: spreadColumns('µs/call', 2),
   targets: [
     {

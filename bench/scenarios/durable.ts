@@ -1,74 +1,49 @@
 /** The production profile: durable commits, network latency, and a new key for every lock. */
-import { type LockLibrary, type ServerName } from '../libraries/library.js';
-import { onDurableMariadb, onDurablePostgres, SMALL_POOL } from '../libraries/durable.js';
-import { onDurableRedis } from '../libraries/index.js';
-import { PREFETCHING, sqlQueueLibraries } from '../libraries/queues.js';
-import { ratio } from '../meters/stats.js';
-import { extraColumn, extraOf, ratioTo } from './columns.js';
-import { contended } from './contended.js';
-import { entriesOf, type Scenario, type Target } from './scenario.js';
-import { throughputOf } from './throughput.js';
+import { onDurableMariadb, onDurablePostgres } from '../libraries/durable.js';
+import { idOf, type LockLibrary, type ServerName } from '../libraries/library.js';
+import { callsColumn, extraColumn, ratioColumn, spreadColumns } from './columns.js';
+import { entriesOf, targetOf, type Scenario } from './scenario.js';
 
-const MESSAGES = 3_000;
-const QUEUE_CONCURRENCY = 50;
+const CALLERS = 200;
+const SAMPLE_MS = 1_500;
+const SINGLE_CALLER_MS = 500;
+const SINGLE = 'locks/s, 1 caller';
 
-function locks(
+export const durable: readonly Scenario[] = [
+  scenarioOf('durable-postgres', 'PostgreSQL', onDurablePostgres, 3),
+  scenarioOf('durable-mariadb', 'MariaDB', onDurableMariadb, 2),
+];
+
+/** @param limit the target, as a multiple of the baseline's rate */
+function scenarioOf(
   server: ServerName,
   title: string,
   libraries: readonly LockLibrary[],
-  targets: readonly Target[],
+  limit: number,
 ): Scenario {
-  return throughputOf(
-    { server, libraries },
-    { name: server, title: `${title} with fsync and network latency`, targets },
-  );
+  return {
+    name: server,
+    title: `${CALLERS} callers on free keys, on ${title} with fsync and network latency`,
+    servers: [server],
+    rounds: 3,
+    columns: [
+      ...spreadColumns('locks/s', 0),
+      ratioColumn('bare'),
+      { ...callsColumn, digits: 2 },
+      extraColumn(SINGLE, 0),
+    ],
+    targets: [targetOf(ratioColumn('bare'), 'at least', limit)],
+    entries: entriesOf(libraries, async (library, rig) => {
+      const run = (callers: number, forMs: number) =>
+        rig.replica(library).run('throughput', {
+          library: idOf(library),
+          prefix: rig.freshKey(),
+          callers,
+          forMs: rig.size(forMs),
+        });
+      const single = await run(1, SINGLE_CALLER_MS);
+      const { perSecond, calls, acquisitions } = await run(CALLERS, SAMPLE_MS);
+      return { values: [perSecond], calls, acquisitions, extra: { [SINGLE]: single.perSecond } };
+    }),
+  };
 }
-
-function timesBare(limit: number): Target[] {
-  return ['interlock', SMALL_POOL].map((name) => ({
-    title: `${name}, × bare`,
-    digits: 2,
-    figure: (results) => ratioTo(name, 'bare', results),
-    side: 'at least',
-    limit,
-  }));
-}
-
-const queue: Scenario = {
-  name: 'durable-queue',
-  title: `PostgreSQL queues with fsync and network latency, concurrency ${QUEUE_CONCURRENCY}, messages per second`,
-  server: 'durable-postgres',
-  rounds: 3,
-  columns: ['push', 'bulk push', 'consume'].map((title) => extraColumn(title, 0)),
-  targets: ['bulk push', 'consume'].map((column) => ({
-    title: `${column}, × graphile-worker`,
-    digits: 2,
-    figure: (results) =>
-      ratio(extraOf(column, PREFETCHING, results), extraOf(column, 'graphile-worker', results)),
-    side: 'at least',
-    limit: 1.2,
-  })),
-  entries: entriesOf(sqlQueueLibraries, async (library, rig) => {
-    const run = (task: 'pushOften' | 'pushInBulk' | 'workOff'): Promise<number> =>
-      rig.replica(library).run(task, {
-        library: library.name,
-        queue: rig.freshKey(),
-        messages: rig.size(MESSAGES),
-        atOnce: QUEUE_CONCURRENCY,
-      });
-    const extra = {
-      push: await run('pushOften'),
-      'bulk push': await run('pushInBulk'),
-      consume: await run('workOff'),
-    };
-    return { values: [], calls: 0, acquisitions: 0, extra };
-  }),
-};
-
-export const durable: readonly Scenario[] = [
-  locks('durable-postgres', 'PostgreSQL', onDurablePostgres, timesBare(3)),
-  locks('durable-mariadb', 'MariaDB', onDurableMariadb, timesBare(2)),
-  ...contended,
-  locks('durable-redis', 'Redis', onDurableRedis, []),
-  queue,
-];

@@ -1,5 +1,5 @@
 import { idOf } from '../libraries/library.js';
-import { libraries } from '../libraries/index.js';
+import { bare, interlock } from '../libraries/index.js';
 import { monotonicMs } from '../meters/monotonic.js';
 import { quantile, sum } from '../meters/stats.js';
 import { extraColumn, callsColumn, quantileColumn, mediansOf } from './columns.js';
@@ -17,7 +17,7 @@ const RATE = 'all, a second';
 
 export const fairness: Scenario = {
   name: 'fairness',
-  title: `${PROCESSES} processes that want one key again as soon as they gave it back: acquisitions of each in ${FOR_MS / 1000} s`,
+  title: `${PROCESSES} processes that lock one key in a loop`,
   rounds: 3,
   warmUp: false,
   columns: [
@@ -37,14 +37,13 @@ export const fairness: Scenario = {
       limit: 1.5,
     },
   ],
-  entries: entriesOf(libraries, async (library, rig) => {
+  entries: entriesOf([interlock, bare], async (library, rig) => {
     const crowd = rig.sharedReplicas(library, PROCESSES);
     for (const one of crowd) await one.run('ready', { library: idOf(library) });
     const forMs = rig.size(FOR_MS);
     const startAtMs = monotonicMs() + HEAD_START_MS;
     const terms = { library: idOf(library), key: rig.freshKey(), startAtMs, forMs };
     const runs = await Promise.all(crowd.map((one) => one.run('compete', terms)));
-    await rig.replaceIfLeaking(library, ...crowd);
     for (const [number, { settled }] of runs.entries()) {
       const one = crowd[number];
       if (one && !settled) await rig.replace(one);

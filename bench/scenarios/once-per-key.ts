@@ -15,8 +15,8 @@ function scenarioOf(name: string, serverTitle: string, server: OnceTerms['server
   return {
     name,
     title: `${serverTitle}, one caller: once per key, each call with another key`,
-    server,
-    samples: 4,
+    servers: [server],
+    samples: 2,
     columns: [
       ...spreadColumns('µs/call', 0),
       extraColumn(CPU, 0),

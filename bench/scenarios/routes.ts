@@ -1,55 +1,49 @@
 /** HTTP routes of a Nest application on Redis, beside the other lock decorators. */
 import { ensure } from '../../scripts/servers/prerequisites.mjs';
 import { DECORATORS, type DecoratorName } from '../libraries/decorators.js';
+import { WITH_REPLICA, type ServerName } from '../libraries/library.js';
 import { httpLoad } from '../meters/http-load.js';
-import { extraColumn, ratioTo, spreadColumns } from './columns.js';
-import type { Entry, Results, Scenario, Target } from './scenario.js';
+import { extraColumn, fastestPeerColumn, spreadColumns } from './columns.js';
+import { targetOf, type Entry, type Scenario } from './scenario.js';
 
 const CONNECTIONS = 32;
 const SECONDS = 2;
-/** A server needs thousands of requests until its code is optimized. */
-const WARM_UP_SECONDS = 3;
 const CPU = 'CPU µs/request';
 const P99 = 'p99 ms';
 const PEERS: readonly DecoratorName[] = ['murlock', 'nest-redlock'];
 
+const timesBetterPeer = fastestPeerColumn('× better peer', PEERS);
+
 const ROUTES = [
-  { route: 'free', title: 'a new key for each request', targets: [leadOf(1.15)] },
-  { route: 'busy', title: 'four keys and 2 ms of work', targets: [leadOf(1.2)] },
-  { route: 'unlocked', title: 'no lock and 100 awaits', targets: [] },
+  { route: 'free', title: 'free keys', rounds: 9, limit: 1.3 },
+  { route: 'busy', title: 'four busy keys', rounds: 3, limit: 1.2 },
 ];
 
-export const routes: readonly Scenario[] = ROUTES.map(({ route, title, targets }) => ({
+export const routes: readonly Scenario[] = ROUTES.map(({ route, title, rounds, limit }) => ({
   name: `route-${route}`,
-  title: `An HTTP route with ${title}, ${CONNECTIONS} connections`,
-  columns: [
-    ...spreadColumns('requests/s', 0),
-    { title: '× better peer', digits: 2, figure: timesBetterPeer },
-    extraColumn(CPU, 0),
-    extraColumn(P99, 0),
-  ],
-  targets,
-  entries: (Object.keys(DECORATORS) as DecoratorName[]).map((name) => entry(name, route)),
+  title: `An HTTP route on ${title}`,
+  servers: ['replicated'],
+  rounds,
+  // each application has its own
+  warmUp: false,
+  columns: [...spreadColumns('requests/s', 0), timesBetterPeer, extraColumn(CPU, 0), extraColumn(P99, 0)],
+  targets: [targetOf(timesBetterPeer, 'at least', limit)],
+  entries: (Object.keys(DECORATORS) as DecoratorName[])
+    .map((name) => entry(name, route, 'redis'))
+    .toSpliced(1, 0, { ...entry('interlock', route, 'replicated'), name: WITH_REPLICA }),
 }));
 
-function timesBetterPeer(name: string, results: Results): number {
-  return Math.min(...PEERS.map((peer) => ratioTo(name, peer, results)));
-}
-
-function leadOf(limit: number): Target {
-  const figure = (results: Results): number => timesBetterPeer('interlock', results);
-  return { title: 'requests/s, × the better peer', digits: 2, figure, side: 'at least', limit };
-}
-
-function entry(name: DecoratorName, route: string): Entry {
+function entry(name: DecoratorName, route: string, server: ServerName): Entry {
   return {
     name,
     async measure(rig) {
       await ensure(['wrk']);
       if (PEERS.includes(name)) await ensure(['nest-peers']);
-      const app = rig.replica({ name: `routes, ${name}`, server: 'redis' });
+      const app = rig.replica({ name: `routes, ${name}`, server });
       const { url, served } = await app.run('serveRoutes', name);
-      if (served === 0 && !rig.quick) await httpLoad(`${url}/free`, CONNECTIONS, WARM_UP_SECONDS);
+      // A server needs thousands of requests until its code is optimized.
+      if (served === 0 && !rig.quick)
+        for (const warmed of ['free', route]) await httpLoad(`${url}/${warmed}`, CONNECTIONS, SECONDS);
       const before = await app.run('serveRoutes', name);
       const { perSecond, p99Ms } = await httpLoad(`${url}/${route}`, CONNECTIONS, SECONDS);
       const after = await app.run('serveRoutes', name);

@@ -1,6 +1,5 @@
 import { whyAbsent } from '../libraries/absence.js';
-import type { Library, ServerName } from '../libraries/library.js';
-import { safeties } from '../libraries/safeties.js';
+import type { LockLibrary, ServerName } from '../libraries/library.js';
 import type { Rig } from '../harness/rig.js';
 
 /** A workload, the entries that run it, and how the results are reported. */
@@ -8,15 +7,16 @@ export interface Scenario {
   readonly name: string;
   readonly title: string;
   readonly entries: readonly Entry[];
-  /** The server it needs in addition to Redis. */
-  readonly server?: ServerName;
-  readonly moreServers?: readonly ServerName[];
+  /** The servers that it needs in addition to Redis. */
+  readonly servers?: readonly ServerName[];
   /** Samples per entry and round; default 1. Shorter samples are taken under more similar conditions. */
   readonly samples?: number;
   /** The maximum number of rounds, for slow scenarios. */
   readonly rounds?: number;
   /** Whether an unmeasured round runs first; default true. */
   readonly warmUp?: boolean;
+  /** Whether the entries run at the same time, which suits only counts. */
+  readonly isConcurrent?: boolean;
   readonly columns: readonly Column[];
   readonly targets: readonly Target[];
 }
@@ -56,36 +56,33 @@ export interface Column {
 export interface Target {
   readonly title: string;
   readonly digits: number;
-  /** @param all the results of this and all earlier scenarios, by name */
-  figure(results: Results, all: ReadonlyMap<string, Results>): number;
+  figure(results: Results): number;
   readonly limit: number;
   readonly side: 'at most' | 'at least';
 }
 
-/** A library that cannot be loaded or fails gets a remark. A failure of this library ends the run. */
-export function entriesOf<Who extends Library<unknown>>(
-  libraries: readonly Who[],
-  measure: (library: Who, rig: Rig) => Promise<Measurement | Remark>,
+/** A target for one cell of a scenario's table. */
+export function targetOf(column: Column, side: Target['side'], limit: number, entry = 'interlock'): Target {
+  const title = entry === 'interlock' ? column.title : `${entry}, ${column.title}`;
+  return { title, digits: column.digits, figure: (results) => column.figure(entry, results), side, limit };
+}
+
+/** A library that cannot be loaded gets a remark. */
+export function entriesOf(
+  libraries: readonly LockLibrary[],
+  measure: (library: LockLibrary, rig: Rig) => Promise<Measurement | Remark>,
 ): Entry[] {
   return libraries.map((library) => ({
     name: library.name,
     async measure(rig) {
       const why = await whyAbsent(library);
-      if (why !== undefined) return { remark: `not run: ${why}` };
-      try {
-        return await measure(library, rig);
-      } catch (error) {
-        if (library.name.startsWith('interlock') || safeties.some(({ name }) => name === library.name))
-          throw error;
-        await rig.replaceAll();
-        return { remark: `failed: ${reasonOf(error)}` };
-      }
+      return why === undefined ? measure(library, rig) : { remark: `not run: ${why}` };
     },
   }));
 }
 
-/** Drops the stack trace of a worker's error. */
-function reasonOf(error: unknown): string {
-  const [first = ''] = String(error).split('\n');
-  return first.replace(/^.*Error: /, '');
+/** The entries that measure this library. If none is named after it, all of them do. */
+export function oursOf(entries: readonly Entry[]): readonly Entry[] {
+  const named = entries.filter((entry) => entry.name.startsWith('interlock'));
+  return named.length > 0 ? named : entries;
 }

@@ -3,8 +3,8 @@ import { idOf, type LockLibrary } from '../libraries/library.js';
 import { sharedOnPostgres, sharedOnRedis } from '../libraries/shared-key.js';
 import { monotonicMs } from '../meters/monotonic.js';
 import { sum } from '../meters/stats.js';
-import { ratioColumn, ratioTo, spreadColumns } from './columns.js';
-import { entriesOf, type Scenario } from './scenario.js';
+import { ratioColumn, spreadColumns } from './columns.js';
+import { entriesOf, targetOf, type Scenario } from './scenario.js';
 
 const SAMPLE_MS = 1_000;
 /** Time for the task to reach all workers before it starts. */
@@ -26,7 +26,7 @@ export const sharedKeys: readonly Scenario[] = [
   {
     name: 'durable-postgres-shared-key',
     title: 'PostgreSQL with fsync and network latency, 2 × 100 callers on one key, 5 ms of work',
-    server: 'durable-postgres',
+    servers: ['durable-postgres'],
     ...comparison(sharedOnPostgres, { processes: 2, callers: 100, workMs: 5 }, 2),
   },
 ];
@@ -41,13 +41,7 @@ function comparison(
   return {
     rounds: 5,
     columns: [...spreadColumns('locks/s', 0), ratioColumn(peer)],
-    targets: libraries.slice(0, -1).map(({ name }) => ({
-      title: `${name}, × ${peer}`,
-      digits: 2,
-      figure: (results) => ratioTo(name, peer, results),
-      side: 'at least',
-      limit,
-    })),
+    targets: libraries.slice(0, -1).map(({ name }) => targetOf(ratioColumn(peer), 'at least', limit, name)),
     entries: entriesOf(libraries, async (library, rig) => {
       const replicas = rig.sharedReplicas(library, processes);
       for (const one of replicas) await one.run('warmUp', { library: idOf(library), forMs: 0 });

@@ -16,7 +16,7 @@ import type { Scenario, Entry } from './scenario.js';
 export const telemetry: Scenario = {
   name: 'telemetry',
   title: 'CPU time of an acquisition and its release, on the memory backend, by who listens',
-  samples: 4,
+  samples: 2,
   columns: spreadColumns('µs/lock', 2),
   targets: [
     {

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { commandsSent } from '../meters/command-count.js';
 import { median } from '../meters/stats.js';
 import { instanceOf } from './instances.js';
@@ -6,64 +5,45 @@ import { instanceOf } from './instances.js';
 export interface CyclesTerms {
   readonly library: string;
   readonly key: string;
+  /** Per caller. */
   readonly times: number;
 }
 
-/** Returns the total time of sequential acquire and release cycles, in ms. */
-export async function cycles({ library, key, times }: CyclesTerms): Promise<number> {
-  const locks = await instanceOf(library);
-  const startedAt = performance.now();
-  for (let time = 0; time < times; time++) {
-    const release = await locks.acquire(key);
-    await release();
-  }
-  return performance.now() - startedAt;
-}
-
-/** Lets a release finish on all nodes; some libraries return after a majority. */
-const REST_MS = 1;
-
-/** Returns the time of each acquisition in ms, with a pause between cycles. */
-export async function acquisitions({ library, key, times }: CyclesTerms): Promise<number[]> {
-  const locks = await instanceOf(library);
-  const tookMs: number[] = [];
-  for (let time = 0; time < times; time++) {
-    await sleep(REST_MS);
-    const startedAt = performance.now();
-    const release = await locks.acquire(key);
-    tookMs.push(performance.now() - startedAt);
-    await release();
-  }
-  return tookMs;
-}
-
-export interface Pace {
-  /** The median cycle. A mean would reflect machine stalls. */
-  readonly typicalMs: number;
-  /** The median acquisition. */
-  readonly acquiredMs: number;
-  readonly calls: number;
-}
-
-export interface PaceTerms extends CyclesTerms {
-  /** The number of keys, used in rotation. Default 1. */
-  readonly keys?: number;
-}
-
-/** Times each cycle separately. */
-export async function pace({ library, key, times, keys = 1 }: PaceTerms): Promise<Pace> {
+/** Times each cycle of one caller, and returns the median. A mean would reflect machine stalls. */
+export async function pace({
+  library,
+  key,
+  times,
+}: CyclesTerms): Promise<{ typicalMs: number; calls: number }> {
   const locks = await instanceOf(library);
   const callsBefore = commandsSent();
   const tookMs: number[] = [];
-  const acquiredMs: number[] = [];
   let startedAt = performance.now();
   for (let time = 0; time < times; time++) {
-    const release = await locks.acquire(keys === 1 ? key : `${key}-${time % keys}`);
-    acquiredMs.push(performance.now() - startedAt);
+    const release = await locks.acquire(key);
     await release();
     const endedAt = performance.now();
     tookMs.push(endedAt - startedAt);
     startedAt = endedAt;
   }
-  return { typicalMs: median(tookMs), acquiredMs: median(acquiredMs), calls: commandsSent() - callsBefore };
+  return { typicalMs: median(tookMs), calls: commandsSent() - callsBefore };
+}
+
+/** Lets concurrent callers each lock a key of their own in a loop, and returns the totals. */
+export async function cycleConcurrently(
+  terms: CyclesTerms & { readonly callers: number },
+): Promise<{ tookMs: number; cpuUs: number; calls: number }> {
+  const { library, key, times, callers } = terms;
+  const locks = await instanceOf(library);
+  const cycle = locks.cycle ?? (async (own: string) => (await locks.acquire(own))());
+  const caller = async (own: string): Promise<void> => {
+    for (let time = 0; time < times; time++) await cycle(own);
+  };
+  const callsBefore = commandsSent();
+  const cpuBefore = process.cpuUsage();
+  const startedAt = performance.now();
+  await Promise.all(Array.from({ length: callers }, (_, nth) => caller(`${key}:${nth}`)));
+  const tookMs = performance.now() - startedAt;
+  const { user, system } = process.cpuUsage(cpuBefore);
+  return { tookMs, cpuUs: user + system, calls: commandsSent() - callsBefore };
 }

@@ -6,7 +6,7 @@ import { monotonicMs } from '../meters/monotonic.js';
 import { instanceOf } from './instances.js';
 
 /** Time for the work that follows a handoff. */
-export const AFTERWARDS_MS = 5;
+const AFTERWARDS_MS = 5;
 
 export interface HandOffTerms {
   readonly library: string;
@@ -61,14 +61,6 @@ export async function receive({ key }: HandOffTerms): Promise<number> {
   const hadAtMs = await waiting.get(key);
   waiting.delete(key);
   return hadAtMs ?? NaN;
-}
-
-/** Times a handoff within one process, in ms. */
-export async function handOff(terms: HandOverTerms): Promise<number> {
-  await take(terms);
-  await stand(terms);
-  const calledAtMs = await handOver(terms);
-  return (await receive(terms)) - calledAtMs;
 }
 
 /** How many commands this process has sent so far. */

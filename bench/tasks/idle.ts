@@ -5,6 +5,8 @@ export type Feature = 'election' | 'job' | 'queue' | 'signal';
 
 export interface IdleTerms {
   readonly url: string;
+  /** Separates deployments that share a server. */
+  readonly prefix: string;
   readonly features: readonly Feature[];
   /** The number of queues, each with one consumer. */
   readonly queues: number;
@@ -15,7 +17,7 @@ export interface IdleTerms {
 const applications: INestApplicationContext[] = [];
 
 /** Starts one more Nest application with default settings, which takes one lock and then has nothing to do. */
-export async function startIdle({ url, features, queues, jobs }: IdleTerms): Promise<void> {
+export async function startIdle({ url, prefix, features, queues, jobs }: IdleTerms): Promise<void> {
   const { count, cron } = jobs ?? { count: 1, cron: '0 0 1 1 *' };
   await import('reflect-metadata');
   const { NestFactory } = await import('@nestjs/core');
@@ -42,7 +44,7 @@ export async function startIdle({ url, features, queues, jobs }: IdleTerms): Pro
   const root = {
     module: Idle,
     imports: [
-      LockModule.forRoot({ backend: await backendAt(url), prefix: 'interlock' }),
+      LockModule.forRoot({ backend: await backendAt(url), prefix }),
       ...used.flatMap(({ imports = [] }) => imports),
     ],
     providers: used.flatMap(({ providers }) => providers),
@@ -53,18 +55,6 @@ export async function startIdle({ url, features, queues, jobs }: IdleTerms): Pro
   });
   applications.push(application);
   await application.get(LockService).using('idle', () => undefined);
-}
-
-/** Resigns, and returns the time until another application of this process is the leader, in ms. */
-export async function passLeadership(_terms: object): Promise<number> {
-  const { LeaderService } = await import('nestjs-interlock');
-  const all = applications.map((application) => application.get(LeaderService));
-  const leader = all.find((one) => one.isLeader());
-  if (!leader) throw new Error('No application is the leader.');
-  const elected = Promise.race(all.filter((one) => one !== leader).map((one) => one.waitForLeadership()));
-  const startedAt = performance.now();
-  await Promise.all([leader.resign(), elected]);
-  return performance.now() - startedAt;
 }
 
 export async function stopIdle(_terms: object): Promise<void> {

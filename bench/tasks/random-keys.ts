@@ -5,8 +5,8 @@ import { instanceOf } from './instances.js';
 export interface RandomKeyTerms {
   readonly library: string;
   readonly prefix: string;
-  /** The number of keys to choose from. Without it, every lock has a new key. */
-  readonly keys?: number;
+  /** The number of keys to choose from. */
+  readonly keys: number;
   readonly callers: number;
   /** The time for which each lock is held. */
   readonly workMs: number;
@@ -28,11 +28,10 @@ export async function lockRandomKeys(terms: RandomKeyTerms): Promise<RandomKeyRe
   await sleep(Math.max(0, startAtMs - monotonicMs()));
   const endAtMs = monotonicMs() + forMs;
   const waitsMs: number[] = [];
-  let started = 0;
   let completed = 0;
   const caller = async (): Promise<void> => {
     while (monotonicMs() < endAtMs) {
-      const key = keys === undefined ? `${process.pid}:${started++}` : Math.floor(Math.random() * keys);
+      const key = Math.floor(Math.random() * keys);
       const askedAtMs = monotonicMs();
       const release = await locks.acquire(`${prefix}:${key}`);
       waitsMs.push(monotonicMs() - askedAtMs);

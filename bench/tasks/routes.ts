@@ -7,8 +7,6 @@ import { serverUrl } from './instances.js';
 
 const BUSY_KEYS = 4;
 const BUSY_WORK_MS = 2;
-/** About as many as a query through an ORM has. */
-const AWAITS = 100;
 /** Under Valgrind, the default of 5 s would close connections between two samples. */
 const KEEP_ALIVE_MS = 600_000;
 
@@ -66,13 +64,6 @@ async function listen(name: DecoratorName): Promise<string> {
     @Get('intercepted')
     @UseInterceptors(envelope)
     async intercepted(): Promise<object> {
-      return {};
-    }
-
-    @Get('unlocked')
-    async unlocked(): Promise<object> {
-      served++;
-      for (let step = 0; step < AWAITS; step++) await (async () => step)();
       return {};
     }
   }

@@ -92,11 +92,6 @@ const PREREQUISITES = {
     advice:
       'Install Prometheus 2.42 or newer, with promtool (Debian, Ubuntu: apt-get install prometheus; macOS: brew install prometheus).',
   },
-  curator: {
-    find: servers.findCurator,
-    debian: ['libcurator-recipes-java'],
-    advice: `The benchmark ${servers.CURATOR_ADVICE}.`,
-  },
   wrk: {
     find: () => servers.findProgram('wrk'),
     debian: ['wrk'],

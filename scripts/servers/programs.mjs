@@ -176,25 +176,6 @@ export function findEtcd() {
   return etcd && etcdctl ? { etcd, etcdctl } : undefined;
 }
 
-export const CURATOR_ADVICE =
-  'needs Apache Curator and a Java compiler (Debian, Ubuntu: apt-get install libcurator-recipes-java default-jdk-headless)';
-
-/**
- * Java that runs sources, and the classes of Apache Curator, for comparisons; undefined when one of them is missing.
- * @returns {{ java: string, classPath: string } | undefined}
- */
-export function findCurator() {
-  const java = findProgram('java');
-  const classPath = classPathOf([
-    ...ZOOKEEPER_JARS,
-    'curator-client',
-    'curator-framework',
-    'curator-recipes',
-    'guava',
-  ]);
-  return java && classPath && findProgram('javac') ? { java, classPath } : undefined;
-}
-
 export function findValkey() {
   const prefix = findCondaServer('valkey-9');
   return prefix ? join(prefix, 'bin/valkey-server') : findProgram('valkey-server');

@@ -53,9 +53,9 @@ test('rejects a name that is not a commit', async () => {
 });
 
 test('alternates a commit and the working tree on real servers, without other libraries', async () => {
-  const options = ['HEAD', '--quick', '--only', 'herd-10', '--sets', '1', '--rounds', '2'];
+  const options = ['HEAD', '--quick', '--only', 'callers', '--sets', '1', '--rounds', '2'];
   const output = await run('npm', ['run', '--silent', 'bench:against', '--', ...options]);
 
-  expect(output).toMatch(/interlock: × ideal( +\d+\.\d\d){3} +– +– +2$/m);
+  expect(output).toMatch(/interlock: locks\/s( +\d+){2} +\d+\.\d\d +– +– +2$/m);
   expect(output).not.toContain('bare');
 });

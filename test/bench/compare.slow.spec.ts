@@ -1,7 +1,15 @@
-import { expect, test } from '@jest/globals';
+import { expect, jest, test } from '@jest/globals';
+import { failSafe } from '../../bench/harness/failures.js';
 import { compare } from '../../bench/harness/sampling.js';
 import { whyAbsent } from '../../bench/libraries/absence.js';
-import type { Scenario, Entry, Measurement, Remark } from '../../bench/scenarios/scenario.js';
+import { fastestPeerColumn } from '../../bench/scenarios/columns.js';
+import {
+  targetOf,
+  type Scenario,
+  type Entry,
+  type Measurement,
+  type Remark,
+} from '../../bench/scenarios/scenario.js';
 import { sectionOf } from '../../bench/report/sections.js';
 import type { Rig } from '../../bench/harness/rig.js';
 
@@ -42,7 +50,7 @@ test('stops running an entry after a remark, and shows the remark in its row', a
   const some = scenario([late, steady]);
 
   const { results, remarks } = await compare(some, some.entries, 2, rig);
-  const { table } = sectionOf(some, results, remarks, new Map(), 0);
+  const { table } = sectionOf(some, results, remarks, 0);
 
   expect(asked.filter((name) => name === 'late')).toHaveLength(3);
   expect([...results.keys()]).toEqual(['steady']);
@@ -50,6 +58,39 @@ test('stops running an entry after a remark, and shows the remark in its row', a
     ['late', 'not finished'],
     ['steady', '1'],
   ]);
+});
+
+test('measures the others after a peer has failed, and compares with the remaining peers', async () => {
+  const logged = jest.spyOn(console, 'error').mockImplementation(() => undefined);
+  const replaceAll = jest.fn(async () => {});
+  const entries = [
+    entry('interlock', [6, 6, 6].map(value), []),
+    entry('broken', [value(9)], []),
+    entry('steady', [2, 2, 2].map(value), []),
+  ];
+  const some = { ...scenario(entries), columns: [fastestPeerColumn('× peer', ['broken', 'steady'])] };
+
+  const { results, remarks } = await compare(some, entries.map(failSafe), 2, {
+    ...rig,
+    replaceAll,
+  } as unknown as Rig);
+  logged.mockRestore();
+
+  expect(sectionOf(some, results, remarks, 0).table.rows).toEqual([
+    ['interlock', '3.00'],
+    ['broken', 'failed: asked too often'],
+    ['steady', '1.00'],
+  ]);
+  expect(replaceAll).toHaveBeenCalledTimes(1);
+});
+
+test('a target whose peers have no figures is missed', () => {
+  const targets = [targetOf(fastestPeerColumn('× peer', ['broken']), 'at least', 2)];
+  const results = new Map([['interlock', [value(1)]]]);
+
+  const { bars } = sectionOf({ ...scenario([]), targets }, results, new Map(), 0);
+
+  expect(bars).toMatchObject([{ title: '× peer: – (at least 2)', passes: false }]);
 });
 
 test('reports why a library cannot be loaded', async () => {

@@ -8,6 +8,6 @@ test('runs the selected scenario and libraries, prints a table, and stores nothi
   for (const library of ['interlock', 'bare', 'redis-semaphore'])
     expect(output).toMatch(new RegExp(`^ *${library} {2,}\\d`, 'm'));
   expect(output).not.toMatch(/^ *verrou {2}/m);
-  expect(output).toMatch(/(PASS|miss) {2}64 callers, × the fastest of the others: \d/);
+  expect(output).toMatch(/(PASS|miss) {2}× redis-semaphore: \d/);
   expect(output).not.toContain('written to');
 });

@@ -1,5 +1,4 @@
 import { mkdir, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { MongoClient, type Collection, type Db, type Document } from 'mongodb';
@@ -45,13 +44,9 @@ export class MongodbServer extends DatabaseServer {
    * Starts a standalone server.
    * @param settings additional flags, such as `--setParameter=ttlMonitorSleepSecs=1`
    */
-  static start(...settings: string[]): Promise<MongodbServer> {
+  static async start(...settings: string[]): Promise<MongodbServer> {
     // Majority writes sync the journal.
-    return MongodbServer.startIn(ramOrDisk(), settings);
-  }
-
-  private static async startIn(parent: string, settings: readonly string[]): Promise<MongodbServer> {
-    const folder = await scratchFolder('mongodb', USER, parent);
+    const folder = await scratchFolder('mongodb', USER, ramOrDisk());
     await mkdir(join(folder, 'data'));
     const server = new MongodbServer(await freePort(), folder, settings);
     await server.boot();
@@ -61,11 +56,6 @@ export class MongodbServer extends DatabaseServer {
   /** Starts a one-member replica set, which has change streams and transactions. */
   static async startReplicated(...settings: string[]): Promise<MongodbServer> {
     return MongodbServer.initiate(await MongodbServer.startMember(...settings));
-  }
-
-  /** The same with its journal on a real disk, for benchmarks. */
-  static async startReplicatedOnDisk(): Promise<MongodbServer> {
-    return MongodbServer.initiate(await MongodbServer.startIn(tmpdir(), MEMBER_SETTINGS));
   }
 
   private static initiate(server: MongodbServer): Promise<MongodbServer> {
