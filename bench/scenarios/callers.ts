@@ -38,7 +38,8 @@ function scenarioOf(name: string, callers: number, targets: readonly Target[]): 
     name,
     title: `${callers} callers on free keys`,
     servers: ['replicated'],
-    samples: 2,
+    samples: 3,
+    rounds: 7,
     columns: [
       ...spreadColumns('locks/s', 0),
       timesSemaphore,
@@ -55,7 +56,7 @@ function scenarioOf(name: string, callers: number, targets: readonly Target[]): 
     entries: entriesOf(onRedis, async (library, rig) => {
       const worker = rig.pinnedReplica(library);
       const each = rig.size(CYCLES / callers);
-      await worker.run('ready', { library: idOf(library) });
+      // No collection is forced in the worker: it would double the CPU time of so short a sample.
       const beforeMs = await rig.redisCpuMs(library.server);
       const terms = { library: idOf(library), key: rig.freshKey(), callers, times: each };
       const { tookMs, cpuUs, calls } = await worker.run('cycleConcurrently', terms);
