@@ -9,7 +9,7 @@ import { sum } from '../meters/stats.js';
 const QUICK = 10;
 const QUICK_PROCESSES = 2;
 
-const WARM_UP_MS = 2_000;
+const WARM_UP_MS = 1_000;
 /** Per process. With fewer, the JIT compiler is still using cores during the measurement. */
 const MIN_WARM_UP_HANDOFFS = 2_000;
 /** Limits the warm-up of slow libraries. */

@@ -9,7 +9,7 @@ import { entriesOf, type Measurement, type Scenario } from './scenario.js';
 
 const PROCESSES = 2;
 const WORK_MS = 5;
-const SAMPLE_MS = 1_500;
+const SAMPLE_MS = 1_000;
 /** Time for the tasks to reach both workers before they start. */
 const HEAD_START_MS = 50;
 const COMPARED = new Set(['interlock', 'bare', ADVISORY]);

@@ -7,8 +7,8 @@ import type { Scenario, Entry } from './scenario.js';
  * resolution.
  */
 const WORKS: readonly (readonly [title: string, work: Work, times: number])[] = [
-  ['Uncontended acquire and release', 'cycle', 5_000],
-  ['Handoff between processes', 'hand-off', 2_000],
+  ['Uncontended acquire and release', 'cycle', 20_000],
+  ['Handoff between processes', 'hand-off', 4_000],
   ['Renewal (every 10 s per lock, every 2 s per leadership)', 'renewal', 2_000],
   ['One process waiting on one key, per second', 'place', 1_000],
 ];
@@ -24,7 +24,7 @@ function costOf(server: 'redis' | 'postgres', name: string, where: string): Scen
     name,
     title: `CPU time of ${where} per operation`,
     servers: [server],
-    rounds: 3,
+    rounds: 1,
     warmUp: false,
     columns: [quantileColumn('server CPU µs', 0.5, 1)],
     targets: [],

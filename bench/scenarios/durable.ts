@@ -5,7 +5,7 @@ import { callsColumn, extraColumn, ratioColumn, spreadColumns } from './columns.
 import { entriesOf, targetOf, type Scenario } from './scenario.js';
 
 const CALLERS = 200;
-const SAMPLE_MS = 1_500;
+const SAMPLE_MS = 1_000;
 const SINGLE_CALLER_MS = 500;
 const SINGLE = 'locks/s, 1 caller';
 

@@ -6,7 +6,7 @@ import { extraColumn, callsColumn, quantileColumn, mediansOf } from './columns.j
 import { entriesOf, type Scenario } from './scenario.js';
 
 const PROCESSES = 8;
-const FOR_MS = 3_000;
+const FOR_MS = 2_000;
 
 /** Time for the task to reach all workers before it starts. */
 const HEAD_START_MS = 50;

@@ -12,7 +12,7 @@ export const handOff: Scenario = {
   name: 'hand-off-across',
   title: 'Handoff to one waiter in another process',
   servers: ['replicated'],
-  rounds: 5,
+  rounds: 4,
   // `warmPair` does it, with far more handoffs than a round has
   warmUp: false,
   columns: [

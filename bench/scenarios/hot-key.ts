@@ -35,7 +35,7 @@ function hotKey(name: string, { processes, callers }: Crowd, limit: number, ...m
   return {
     name,
     title: `${processes} × ${callers} callers that lock one key in a loop`,
-    rounds: 5,
+    rounds: 3,
     columns: [
       quantileColumn('locks/s', 0.5, 0),
       timesPolling,

@@ -15,7 +15,7 @@ const PEERS: readonly DecoratorName[] = ['murlock', 'nest-redlock'];
 const timesBetterPeer = fastestPeerColumn('× better peer', PEERS);
 
 const ROUTES = [
-  { route: 'free', title: 'free keys', rounds: 9, limit: 1.3 },
+  { route: 'free', title: 'free keys', rounds: 7, limit: 1.3 },
   { route: 'busy', title: 'four busy keys', rounds: 3, limit: 1.2 },
 ];
 
