@@ -1,7 +1,6 @@
 /** The SQL locks of the production profile. `bare` has one statement to acquire and one to release. */
 import { libraryOn, type LockLibrary } from './library.js';
 
-export const SMALL_POOL = 'interlock, 4 connections';
 export const ADVISORY = 'advisory lock';
 
 export const onDurablePostgres: readonly LockLibrary[] = [
@@ -12,7 +11,7 @@ export const onDurablePostgres: readonly LockLibrary[] = [
   ),
   libraryOn(
     'durable-postgres',
-    SMALL_POOL,
+    'interlock, 4 connections',
     async () => (await import('./postgres/interlock.js')).openSmallPool,
   ),
   libraryOn('durable-postgres', 'bare', async () => (await import('./postgres/bare.js')).openBare),

@@ -9,7 +9,7 @@ export const interlock = libraryOn(
 );
 
 /** The same settings, on a primary that has a replica. By default, a grant waits for its acknowledgement. */
-export const withReplica: LockLibrary = { ...interlock, name: WITH_REPLICA, server: 'replicated' };
+const withReplica: LockLibrary = { ...interlock, name: WITH_REPLICA, server: 'replicated' };
 
 export const onQuorum = libraryOn(
   'quorum',

@@ -7,7 +7,7 @@ import type { Scenario, Entry } from './scenario.js';
  * resolution.
  */
 const WORKS: readonly (readonly [title: string, work: Work, times: number])[] = [
-  ['Uncontended acquire and release', 'cycle', 20_000],
+  ['Acquire and release, 20 callers on free keys', 'cycle', 20_000],
   ['Handoff between processes', 'hand-off', 4_000],
   ['Renewal (every 10 s per lock, every 2 s per leadership)', 'renewal', 2_000],
   ['One process waiting on one key, per second', 'place', 1_000],

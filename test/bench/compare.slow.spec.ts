@@ -71,7 +71,7 @@ test('measures the others after a peer has failed, and compares with the remaini
   const some = { ...scenario(entries), columns: [fastestPeerColumn('× peer', ['broken', 'steady'])] };
 
   const { results, remarks } = await compare(some, entries.map(failSafe), 2, {
-    ...rig,
+    quick: false,
     replaceAll,
   } as unknown as Rig);
   logged.mockRestore();
