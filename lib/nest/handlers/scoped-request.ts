@@ -181,18 +181,25 @@ export class ScopedRequest {
   /** Creates a scope for the request, and tells it how to detect work whose end it cannot see. */
   private openScope(): RequestScope {
     const scope = this.onUse ? new LatentScope(this.onUse) : new RequestScope();
-    // An interceptor that was cancelled, but is still subscribed to the next stage, goes on working. The scope cannot
-    // see when that work ends, and so refuses new `holdUntil: 'request'` locks. A lock interceptor is no such case,
-    // because its work ends with the next stage.
-    scope.hasUntrackedWork = () =>
-      this.stages.some(
-        ({ cancelled, pending, subscriptions }, index) =>
-          cancelled &&
-          !pending &&
-          (this.stages[index + 1]?.subscriptions ?? 0) > subscriptions &&
-          !lockInterceptorOptions(this.interceptors[index]),
-      );
+    // V8 allocates a function that is written into a property as long-lived. It would keep every request, with all that
+    // it refers to, until a full garbage collection, so a bound method takes its place.
+    scope.hasUntrackedWork = this.hasUntrackedWork.bind(this);
     return scope;
+  }
+
+  /**
+   * An interceptor that was cancelled, but is still subscribed to the next stage, goes on working. The scope cannot see
+   * when that work ends, and so refuses new `holdUntil: 'request'` locks. A lock interceptor is no such case, because
+   * its work ends with the next stage.
+   */
+  private hasUntrackedWork(): boolean {
+    return this.stages.some(
+      ({ cancelled, pending, subscriptions }, index) =>
+        cancelled &&
+        !pending &&
+        (this.stages[index + 1]?.subscriptions ?? 0) > subscriptions &&
+        !lockInterceptorOptions(this.interceptors[index]),
+    );
   }
 }
 
