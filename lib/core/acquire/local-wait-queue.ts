@@ -96,7 +96,8 @@ export class LocalWaitQueues {
     this.lastAt = (this.lastAt + 1) % MAX_IDLE_QUEUES;
     const oldest = this.idle[this.lastAt];
     this.idle[this.lastAt] = queue;
-    if (oldest?.isIdle && this.byKey.get(oldest.key) === oldest) this.byKey.delete(oldest.key);
+    if (oldest === queue || !oldest?.isIdle) return;
+    if (this.byKey.get(oldest.key) === oldest) this.byKey.delete(oldest.key);
   }
 }
 
