@@ -15,6 +15,7 @@ describe.each([
     ['many Buffers', Array.from({ length: 100 }, () => Buffer.alloc(20_000))],
     ['a string', { text: 'x'.repeat(2_000_000) }],
     ['the name of a property', { ['x'.repeat(2_000_000)]: 1 }],
+    ['a list of rows with null columns', Array.from({ length: 20_000 }, () => ({ ['x'.repeat(100)]: null }))],
     ['a sparse array', Object.assign([], { length: 2_000_000 })],
     ['the result of toJSON', { toJSON: () => ({ file: Buffer.alloc(2_000_000) }) }],
   ])('is refused before it is serialized if %s is too large', (_name, data) => {
@@ -53,6 +54,50 @@ describe.each([
     expect(serialize({ content: Buffer.alloc(2_000_000), toJSON: () => 'file' })).toBe('"file"');
   });
 
+  it.each<[string, () => unknown]>([
+    [
+      'returns its object',
+      () =>
+        new (class Price {
+          cents = 1_250;
+          toJSON() {
+            this.cents /= 100;
+            return this;
+          }
+        })(),
+    ],
+    [
+      'consumes an iterator',
+      () => ({
+        rest: [1, 2].values(),
+        toJSON(this: { rest: Iterable<number> }) {
+          return [...this.rest];
+        },
+      }),
+    ],
+    [
+      'returns another object with toJSON',
+      () => ({
+        toJSON: () =>
+          new (class Inner {
+            id = 1;
+            toJSON() {
+              return 2;
+            }
+          })(),
+      }),
+    ],
+    ['reads its key', () => ({ toJSON: (key: string) => key })],
+  ])('is what JSON.stringify makes of it if a toJSON %s', (_name, create) => {
+    const payloadOf = () => ({ first: 1, list: [0, create()], ['__proto__']: create(), last: 2 });
+    const payload = payloadOf();
+    const [, part] = payload.list;
+    expect([serialize(create()), serialize(payload)]).toEqual(
+      [create(), payloadOf()].map((one) => JSON.stringify(one)),
+    );
+    expect(payload.list[1]).toBe(part);
+  });
+
   it('is reported as circular, however often it refers to itself', () => {
     const data: Record<string, unknown> = {};
     expect(() =>
@@ -63,4 +108,10 @@ describe.each([
 
 it('a message may hold a small Buffer', () => {
   expect(messageOf(Buffer.of(1))).toBe('{"type":"Buffer","data":[1]}');
+});
+
+it('a message may hold a large Buffer with a toJSON of its own', () => {
+  expect(JSON.parse(messageOf([Object.assign(Buffer.alloc(2_000_000), { toJSON: () => 'file' })]))).toEqual([
+    'file',
+  ]);
 });

@@ -20,6 +20,8 @@ export interface Loss {
  * An object with `toJSON` is judged by the result of that method.
  */
 export class JsonSurvey {
+  /** What to serialize: the payload with the result of each `toJSON`, which may not be safe to call twice. */
+  readonly value: unknown;
   /** The first one in the payload. */
   loss: Loss | undefined;
   private isCircular = false;
@@ -35,7 +37,7 @@ export class JsonSurvey {
     data: unknown,
     private room: number,
   ) {
-    this.visit(data, '');
+    this.value = this.visit(data, '');
   }
 
   /** Escapes and the digits of numbers are not counted, so the JSON of a payload that passes must still be measured. */
@@ -43,50 +45,65 @@ export class JsonSurvey {
     return this.room < 0;
   }
 
-  /** @param key the name of a property, the index of an element, or '' for the whole payload */
-  private visit(given: unknown, key: string | number): void {
+  /**
+   * @param key the name of a property, the index of an element, or '' for the whole payload
+   * @returns what to serialize in its place
+   */
+  private visit(given: unknown, key: string | number): unknown {
     const isProperty = typeof key === 'string' && this.ancestors.length > 0;
     const label = isProperty ? key.length + '"":'.length : 0;
-    if (typeof given === 'string') return this.count(label + given.length + '""'.length);
-    if (typeof given === 'boolean' || Number.isFinite(given)) return this.count(label + 1);
+    if (typeof given === 'string') return this.count(label + given.length + '""'.length, given);
+    if (given === null || typeof given === 'boolean' || Number.isFinite(given))
+      return this.count(label + 1, given);
     // the checks below would cost more than serializing the payload
     if (isPlain(given)) return this.visitContent(given, key, label);
     if (types.isDate(given)) {
       if (Number.isNaN(given.getTime())) this.noteLoss('an invalid Date', key);
-      return this.count(label + 1);
+      return this.count(label + 1, given);
     }
     // The JSON of a Buffer is an object of another type, with a number for each byte.
     const value = ArrayBuffer.isView(given) ? given : jsonValueOf(given, key);
     // an omitted property still reads as undefined
-    if (value === undefined && isProperty) return;
+    if (value === undefined && isProperty) return value;
     if (!this.loss) this.noteLoss(lossyKind(value), key);
-    if (typeof value === 'string') return this.count(label + value.length);
-    if (typeof value !== 'object' || value === null) return;
-    if (ArrayBuffer.isView(value)) this.count(label + binaryLengthOf(value));
-    else if (isPlain(value) || !(types.isBoxedPrimitive(value) || isRawJSON(value)))
-      this.visitContent(value, key, label);
+    if (typeof value === 'string') return this.count(label + value.length, value);
+    if (typeof value !== 'object' || value === null) return value;
+    if (ArrayBuffer.isView(value)) {
+      this.count(label + binaryLengthOf(value), value);
+      return value === given || this.isOversized ? value : copyOf(value);
+    }
+    if (!isPlain(value) && (types.isBoxedPrimitive(value) || isRawJSON(value))) return value;
+    return this.visitContent(value, key, label);
   }
 
-  private visitContent(value: object, key: string | number, label: number): void {
+  /** Returns a copy if JSON would otherwise call a `toJSON` again, and never changes the payload. */
+  private visitContent(value: object, key: string | number, label: number): object {
     const { ancestors, keys } = this;
     const names = Array.isArray(value) ? undefined : Object.keys(value);
     const { length } = names ?? (value as unknown[]);
     // a bracket, and a comma or bracket after each element
-    this.count(label + 1 + (names ? 0 : length));
+    this.count(label + 1 + (names ? 0 : length), value);
     this.isCircular = ancestors.includes(value);
-    if (ancestors.length >= MAX_DEPTH) return;
+    if (ancestors.length >= MAX_DEPTH || this.isOversized || this.isCircular) return value;
+    let result = (hasToJson(value) ? copyOf(value) : value) as Record<string | number, unknown>;
     ancestors.push(value);
     keys.push(key);
     for (let at = 0; at < length && !this.isOversized && !this.isCircular; at++) {
       const inner = names?.[at] ?? at;
-      this.visit((value as Record<string | number, unknown>)[inner], inner);
+      const given = result[inner];
+      const converted = this.visit(given, inner);
+      if (Object.is(converted, given)) continue;
+      if (result === value) result = copyOf(value) as typeof result;
+      result[inner] = converted;
     }
     ancestors.pop();
     keys.pop();
+    return result;
   }
 
-  private count(characters: number): void {
+  private count<Value>(characters: number, value: Value): Value {
     this.room -= characters;
+    return value;
   }
 
   private noteLoss(kind: string | undefined, key: string | number): void {
@@ -103,15 +120,25 @@ function isPlain(value: unknown): value is object {
   return Array.isArray(value) || Object.getPrototypeOf(value) === Object.prototype;
 }
 
-/** Each element takes at least a character, unless a subclass has its own JSON. */
+function hasToJson(value: unknown): value is { toJSON(key: string): unknown } {
+  return typeof (value as { toJSON?: unknown } | null | undefined)?.toJSON === 'function';
+}
+
+/** A shallow copy without a `toJSON` method. */
+function copyOf(value: object): object {
+  if (Array.isArray(value)) return Array.from(value as unknown[]);
+  return { ...value, ...(hasToJson(value) && { toJSON: undefined }) };
+}
+
+/** Each element takes at least a character, unless the view has JSON of its own. */
 function binaryLengthOf(view: ArrayBufferView & { readonly length?: number }): number {
-  return Buffer.isBuffer(view) || !('toJSON' in view) ? (view.length ?? 0) : 0;
+  const isOrdinary = !hasToJson(view) || view.toJSON === (Buffer.prototype as Buffer).toJSON;
+  return isOrdinary ? (view.length ?? 0) : 0;
 }
 
 /** An application may also define `toJSON` for bigints. */
 function jsonValueOf(value: unknown, key: string | number): unknown {
-  const toJSON = (value as { toJSON?: unknown } | null | undefined)?.toJSON;
-  return typeof toJSON === 'function' ? toJSON.call(value, String(key)) : value;
+  return hasToJson(value) ? value.toJSON(String(key)) : value;
 }
 
 function lossyKind(value: unknown): string | undefined {

@@ -8,10 +8,10 @@ import { LockConfigurationError, errorMessage, quote } from '../errors/errors.js
  */
 export function losslessJson(data: unknown, maxBytes: number, refusal: string): string {
   try {
-    const { isOversized, loss } = new JsonSurvey(data, maxBytes);
+    const { isOversized, loss, value } = new JsonSurvey(data, maxBytes);
     if (!isOversized) {
       if (loss) throw lossError(loss, refusal);
-      const text = JSON.stringify(data);
+      const text = JSON.stringify(value);
       if (Buffer.byteLength(text) <= maxBytes) return text;
     }
   } catch (error) {

@@ -95,8 +95,9 @@ function failureOf(run: EndedRun, failure: Failure): RunEnding {
 /** Returns a JSON copy of a handler's result; undefined if it is too large, or not JSON. */
 function storedResultOf(result: unknown): unknown {
   try {
-    if (new JsonSurvey(result, MAX_RESULT_LENGTH).isOversized) return undefined;
-    const json = JSON.stringify(result) as string | undefined;
+    const { isOversized, value } = new JsonSurvey(result, MAX_RESULT_LENGTH);
+    if (isOversized) return undefined;
+    const json = JSON.stringify(value) as string | undefined;
     return json !== undefined && json.length <= MAX_RESULT_LENGTH ? JSON.parse(json) : undefined;
   } catch {
     return undefined;

@@ -172,7 +172,7 @@ function serialize(data: unknown, { name, strictPayloads }: ResolvedQueue): stri
   let survey: JsonSurvey;
   try {
     survey = new JsonSurvey(data, MAX_PAYLOAD_LENGTH);
-    if (!survey.isOversized) json = JSON.stringify(data);
+    if (!survey.isOversized) json = JSON.stringify(survey.value);
   } catch (cause) {
     throw new LockConfigurationError(
       `The message cannot be serialized as JSON: ${(cause as Error).message}. Push plain values.`,
