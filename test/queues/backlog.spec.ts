@@ -42,6 +42,26 @@ it('reports a server that stops responding while it clears a backlog', async () 
   await expect(apps.finish(taken)).rejects.toMatchObject({ name: 'LockUnavailableError' });
 });
 
+it('reports a server that stops responding after a response to an earlier take', async () => {
+  const { queues } = await apps.start();
+  await queues.pushAll('q', [{ data: 1 }, { data: 2 }]);
+  const server = distantServer(0);
+  const earlier = queues.take('q');
+  await apps.clock.advance(ROUND_TRIP_MS / 2);
+  server.mockReturnValue(Promise.withResolvers<never>().promise);
+  const later = queues.take('q', { wait: 500 });
+  await expect(apps.finish(later)).rejects.toMatchObject({ name: 'LockUnavailableError' });
+  expect(await earlier).toMatchObject({ data: 1 });
+});
+
+it('ends a take behind a backlog when the application shuts down', async () => {
+  const { queues } = await apps.start();
+  distantServer(Infinity);
+  const taken = queues.take('q');
+  void apps.sleep(5_000).then(() => queues.beforeApplicationShutdown());
+  await expect(apps.finish(taken)).rejects.toThrow('the application is shutting down');
+});
+
 it('serves more concurrent takes than fit into the requests of one timeout', async () => {
   const { queues } = await apps.start();
   const messages = Array.from({ length: 40 }, (_, data) => ({ data }));

@@ -346,18 +346,24 @@ export class QueueReceiver {
     if (!receive.isLastPoll) {
       // the wait was shorter than a round trip, or the response has not been read yet
       receive.isLastPoll = true;
+      receive.seenAdvances = this.advances;
       return this.startTimeout(receive, Math.max(GRACE_MS, limitMs - waitMs));
     }
     if (receive.seenAdvances === this.advances) return receive.fail(this.receiveError(undefined));
     if (waitMs > 0) return receive.complete([]);
+    // The backlog can be of any length, and the call would keep the HTTP server open.
+    if (this.context.isShuttingDown())
+      return receive.fail(this.receiveError(undefined, 'the application is shutting down'));
     // Without a wait, an empty result means that the queue has no message, so a loop that drains it would end too early.
     receive.seenAdvances = this.advances;
     this.startTimeout(receive, 2 * limitMs);
   }
 
-  private receiveError(outcome: Outcome<unknown> | undefined): Error {
+  private receiveError(
+    outcome: Outcome<unknown> | undefined,
+    why = 'the server did not respond in time',
+  ): Error {
     const what = `take from the queue ${this.queue.name}`;
-    const timeout = new Error('the server did not respond in time');
-    return unavailable(what, outcome ?? { ok: false, certainty: 'denied', error: timeout });
+    return unavailable(what, outcome ?? { ok: false, certainty: 'denied', error: new Error(why) });
   }
 }
