@@ -23,7 +23,7 @@ export type Limiter = Pick<RequestLimiter, 'enter' | 'leave' | 'withdraw' | 'pro
  * While the demand exceeds the capacity, consecutive batchable requests share a slot, if the backend supports that.
  */
 export class RequestLimiter {
-  private readonly groupCommit: GroupCommit | undefined;
+  readonly groupCommit: GroupCommit | undefined;
   private inFlight = 0;
   /** The last request had an unknown outcome. */
   private isUnresponsive = false;
@@ -87,7 +87,7 @@ export class RequestLimiter {
 
   /** Takes a slot for a single request, if one is free. */
   tryEnter(): boolean {
-    if (this.inFlight >= this.capacity) return false;
+    if (!this.hasRoom(undefined, this.capacity)) return false;
     this.inFlight++;
     return true;
   }
@@ -131,7 +131,7 @@ export class RequestLimiter {
   }
 
   private hasRoom(batch: GroupCommit | undefined, capacity: number): boolean {
-    const hasSlot = this.inFlight < capacity;
+    const hasSlot = this.inFlight < capacity && this.groupCommit?.isSaturated !== true;
     return batch ? batch.isOpen || (hasSlot && batch.canOpen) : hasSlot;
   }
 

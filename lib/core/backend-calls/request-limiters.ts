@@ -99,7 +99,9 @@ export class RequestLimiters {
   inLane<T>(key: string, route: LaneRoute, send: Send<T>): Promise<Outcome<T>> {
     if (this.capacity === Infinity) return send();
     const { clock, calls, onCongestion } = this;
-    const { limiter, lanes } = this.lanesOf(this.backend.serverOf?.(key));
+    const server = this.backend.serverOf?.(key);
+    this.byServer.get(server)?.groupCommit?.flushRelease(key);
+    const { limiter, lanes } = this.lanesOf(server);
     const lane =
       lanes.get(route.lane) ?? new RequestLane(route.lane, { clock, calls, server: limiter, onCongestion });
     lanes.set(route.lane, lane);

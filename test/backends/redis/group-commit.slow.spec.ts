@@ -1,12 +1,12 @@
 /** The acquires and releases of a busy process share scripts. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { createClient } from 'redis';
 import { redis } from '../../../lib/backends/redis/index.js';
 import { batchScript } from '../../../lib/backends/redis/scripts/redis-script.js';
 import { LockService } from '../../../lib/locks/lock.service.js';
-import type { ContendedBatching, ContendedEntry } from '../../../lib/spi/contended-batch.js';
+import { claimOf, type ContendedBatching, type ContendedEntry } from '../../../lib/spi/contended-batch.js';
 import type { Claim, Grant, LockBackend, PendingClaim } from '../../../lib/spi/lock-backend.js';
 import { recordLog } from '../../support/apps/log-recorder.js';
 import {
@@ -209,6 +209,48 @@ describe('a busy service', () => {
     await fixture.admin.config('RESETSTAT');
     await cycles(locks, 64);
     expect([(await fixture.scriptCalls()) < 640 / 4, await fixture.names()]).toEqual([true, []]);
+  });
+
+  it.each<[string, (locks: LockService) => Promise<boolean>]>([
+    ['a read lock', async (locks) => (await locks.tryAcquire('own', { mode: 'shared' })) !== null],
+    ['an exclusive lock', async (locks) => (await locks.tryAcquire('own')) !== null],
+    ['an inspection', async (locks) => (await locks.inspect('own')) === null],
+  ])('applies a release that is not awaited before %s', async (_, isFree) => {
+    const locks = await service(redis(fixture.server.url));
+    const lease = await locks.acquire('own');
+    const others = cycles(locks, 6);
+    const released = lease.release();
+    expect(await isFree(locks)).toBe(true);
+    await Promise.all([others, released]);
+  });
+
+  it('keeps sending the claims of callers that arrive in pairs while responses are late', async () => {
+    const proxy = await FaultProxy.to(fixture.server.port);
+    closers.push(() => proxy.stop());
+    const locks = await service(redis(`redis://127.0.0.1:${proxy.port}`));
+    await cycles(locks, 16);
+    proxy.pause('replies');
+    const leases = [];
+    for (let nth = 0; nth < 30; nth++) {
+      leases.push(locks.acquire(`a${nth}`), locks.acquire(`b${nth}`));
+      await sleep(1);
+    }
+    await until(async () => (await fixture.names()).length === 60, 'the server has all claims');
+    proxy.resume();
+    await Promise.all(leases);
+  });
+
+  it('sends no claim for a caller that gives up while its batch is open', async () => {
+    const backend = redis(fixture.server.url);
+    const send = jest.spyOn(backend as LockBackend & ContendedBatching, 'tryContendedBatch');
+    const locks = await service(backend);
+    const stop = new AbortController();
+    const others = times(7, (nth) => locks.acquire(`k${nth}`));
+    const aborted = locks.acquire('own', { signal: stop.signal });
+    stop.abort(new Error('gave up'));
+    await expect(aborted).rejects.toThrow('gave up');
+    await Promise.all(others);
+    expect(send.mock.calls.flat(2).map((entry) => claimOf(entry).key)).toEqual(['trial:k5', 'trial:k6']);
   });
 
   it('sends no batch for a lone caller, or to a cluster', async () => {
