@@ -128,10 +128,32 @@ describe('a call with many keys', () => {
     expect(await rig.within(2_000, locks.tryAcquire(keysUpTo(150)), ROUND_TRIP_MS)).not.toBeNull();
   });
 
+  it('acquires free keys within the grace period of a short wait', async () => {
+    const rig = new Rig();
+    const { locks } = rig.replica(distant(rig));
+    expect((await rig.within(100, locks.acquire(keysUpTo(30), { wait: 5 }))).keys).toHaveLength(30);
+  });
+
+  it('frees the later keys while the claim of an earlier one is blocked', async () => {
+    const rig = new Rig();
+    const between = (inner: LockBackend): LockBackend =>
+      changed(inner, {
+        claim: (claim) => rig.sleep(claim.key.endsWith(keyAt(7)) ? 800 : 0).then(() => inner.claim(claim)),
+      });
+    const waiting = rig.watch(rig.replica({ between }).locks.acquire(keysUpTo(20)));
+    await rig.clock.advance(200);
+    expect(await heldKeys(rig.replica())).toEqual(keysUpTo(7));
+    await rig.clock.advance(1_000);
+    expect([waiting.value?.held, await heldKeys(rig.replica())]).toEqual([true, keysUpTo(20)]);
+  });
+
   it.each([1, 4, Infinity])('ends with its wait, with %d requests at a time', async (maxConcurrency) => {
     const rig = new Rig();
     const replica = rig.replica(distant(rig, maxConcurrency));
-    const error = await rig.failure(100, replica.locks.acquire(keysUpTo(1_000), { wait: 35 }));
+    const error = await rig.failure(
+      35 + DEADLINE_GRACE_MS,
+      replica.locks.acquire(keysUpTo(7_000), { wait: 35 }),
+    );
     expect(error).toBeInstanceOf(LockTimeoutError);
     expect(error).toMatchObject({ message: expect.stringContaining('Increase wait') });
     expect(replica.events.filter(({ type }) => type === 'busy')).toMatchObject([{ unsent: true }]);
@@ -209,11 +231,12 @@ describe('a lease on many keys', () => {
     expect(now.mock.calls.length).toBeLessThan(5 * keys.length);
   });
 
-  it('builds its keys and fences once', async () => {
+  it('builds its fences once, and gives each caller keys of its own', async () => {
     const lease = await setUp().locks.acquire(keys);
-    const first = { keys: lease.keys, fences: lease.fences };
-    expect(lease.keys).toBe(first.keys);
-    expect(lease.fences).toBe(first.fences);
+    const { fences } = lease;
+    (lease.keys as string[]).length = 0;
+    expect(lease.keys).toEqual(keys);
+    expect(lease.fences).toBe(fences);
   });
 
   it('is not searched by each transaction or refused attempt under it', async () => {

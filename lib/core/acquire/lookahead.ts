@@ -1,5 +1,7 @@
 /** Acquires the free keys of a call with many keys concurrently. */
 import type { KeyList, NamedKey } from '../../common/input/key.js';
+import type { Clock, Timer } from '../../common/time/clock.js';
+import { setResponseTimer } from '../../common/time/timeouts.js';
 import { HeldLock } from '../lease/held-lock.js';
 import type { AcquireFailure } from './acquire-failure.js';
 
@@ -9,6 +11,8 @@ export const MAX_SEQUENTIAL_KEYS = 8;
 const GROWTH = 4;
 /** Bounds how long one round delays the other requests of this process. */
 const MAX_ROUND_SIZE = 256;
+/** A round without a further response for this long is waiting, as for a row that a transaction has locked. */
+const STALL_MS = 100;
 
 type Result = HeldLock | AcquireFailure;
 
@@ -36,6 +40,7 @@ export class Lookahead {
 
   constructor(
     readonly wanted: KeyList,
+    private readonly clock: Clock,
     private readonly host: LookaheadHost,
   ) {}
 
@@ -44,13 +49,22 @@ export class Lookahead {
     const { wanted, host, results } = this;
     if (results.has(wanted[index] as NamedKey)) return;
     const size = Math.min(MAX_ROUND_SIZE, GROWTH * (index - this.waitedAt));
-    const round: Promise<unknown>[] = [];
+    const round: NamedKey[] = [];
     for (const one of wanted.slice(index, index + size)) {
       if (results.has(one) || host.canShare(one.key)) continue;
       if (host.isContended(one.key)) break;
-      round.push(host.attempt(one).then((result) => results.set(one, result)));
+      round.push(one);
     }
-    await Promise.all(round);
+    const unanswered = new Set(round);
+    const onStall = (): void => this.discard(round.slice(round.findIndex((one) => unanswered.has(one))));
+    let timer: Timer | undefined;
+    const attempt = async (one: NamedKey): Promise<void> => {
+      results.set(one, await host.attempt(one));
+      unanswered.delete(one);
+      timer?.clear();
+      if (unanswered.size > 0) timer = setResponseTimer(this.clock, onStall, STALL_MS);
+    };
+    await Promise.all(round.map(attempt));
   }
 
   /** Removes and returns the result for the key, if it was attempted. */
@@ -62,9 +76,12 @@ export class Lookahead {
 
   /** Releases the locks that were not taken. Call it before waiting for the key at this index, and at the end. */
   stopAt(index: number): void {
-    const holds = [...this.results.values()].filter((result) => result instanceof HeldLock);
-    this.results.clear();
     this.waitedAt = index;
+    this.discard([...this.results.keys()]);
+  }
+
+  private discard(keys: readonly NamedKey[]): void {
+    const holds = keys.map((key) => this.take(key)).filter((result) => result instanceof HeldLock);
     // No work has run under them, and `minHold` would make the call wait for itself.
     for (const hold of holds) hold.lingerFor(0);
     this.host.release(holds);

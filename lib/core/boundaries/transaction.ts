@@ -86,7 +86,7 @@ export class Transaction extends Boundary {
 
   /** Whether it holds, awaits or runs under the key, as callers wrote it. */
   usesKey(name: string): boolean {
-    return this.keys.has(name) || this.outerLeases.some(({ fences }) => fences.has(name));
+    return this.keys.has(name) || this.outerLeases.some(({ keys }) => keys.includes(name));
   }
 
   /** Whether the caller's statements run in this transaction. */
