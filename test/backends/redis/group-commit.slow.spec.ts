@@ -235,7 +235,7 @@ describe('a busy service', () => {
       leases.push(locks.acquire(`a${nth}`), locks.acquire(`b${nth}`));
       await sleep(1);
     }
-    await until(async () => (await fixture.names()).length === 60, 'the server has all claims');
+    expect(locks.unsent).toBe(0);
     proxy.resume();
     await Promise.all(leases);
   });
