@@ -98,6 +98,12 @@ describe.each([
     expect(payload.list[1]).toBe(part);
   });
 
+  it('keeps each result of a toJSON that refills one object', () => {
+    const shared = { inner: { id: 0 } };
+    const part = (id: number) => ({ toJSON: () => (Object.assign(shared.inner, { id }), shared) });
+    expect(serialize([part(1), part(2)])).toBe('[{"inner":{"id":1}},{"inner":{"id":2}}]');
+  });
+
   it('is reported as circular, however often it refers to itself', () => {
     const data: Record<string, unknown> = {};
     expect(() =>

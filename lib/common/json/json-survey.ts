@@ -4,6 +4,8 @@ import { show } from '../errors/errors.js';
 
 /** Deeper parts are not examined, because they would overflow the stack. */
 const MAX_DEPTH = 1_000;
+/** The prototype of copies, which lets them have a property named `__proto__`. With none, V8 would make them slow. */
+const EMPTY = Object.create(null) as object;
 const { isRawJSON } = JSON as JSON & { isRawJSON(this: void, value: unknown): boolean };
 
 /** A value that JSON drops or changes. */
@@ -20,7 +22,7 @@ export interface Loss {
  * An object with `toJSON` is judged by the result of that method.
  */
 export class JsonSurvey {
-  /** What to serialize: the payload with the result of each `toJSON`, which may not be safe to call twice. */
+  /** What to serialize: a copy of what the survey saw, because a `toJSON` may not be safe to call twice. */
   readonly value: unknown;
   /** The first one in the payload. */
   loss: Loss | undefined;
@@ -67,16 +69,16 @@ export class JsonSurvey {
     if (value === undefined && isProperty) return value;
     if (!this.loss) this.noteLoss(lossyKind(value), key);
     if (typeof value === 'string') return this.count(label + value.length, value);
+    if (typeof value === 'function') return undefined;
     if (typeof value !== 'object' || value === null) return value;
     if (ArrayBuffer.isView(value)) {
       this.count(label + binaryLengthOf(value), value);
-      return value === given || this.isOversized ? value : copyOf(value);
+      return value === given || this.isOversized ? value : { ...value };
     }
     if (!isPlain(value) && (types.isBoxedPrimitive(value) || isRawJSON(value))) return value;
     return this.visitContent(value, key, label);
   }
 
-  /** Returns a copy if JSON would otherwise call a `toJSON` again, and never changes the payload. */
   private visitContent(value: object, key: string | number, label: number): object {
     const { ancestors, keys } = this;
     const names = Array.isArray(value) ? undefined : Object.keys(value);
@@ -85,20 +87,16 @@ export class JsonSurvey {
     this.count(label + 1 + (names ? 0 : length), value);
     this.isCircular = ancestors.includes(value);
     if (ancestors.length >= MAX_DEPTH || this.isOversized || this.isCircular) return value;
-    let result = (hasToJson(value) ? copyOf(value) : value) as Record<string | number, unknown>;
+    const copy = (names ? Object.create(EMPTY) : []) as Record<string | number, unknown>;
     ancestors.push(value);
     keys.push(key);
     for (let at = 0; at < length && !this.isOversized && !this.isCircular; at++) {
       const inner = names?.[at] ?? at;
-      const given = result[inner];
-      const converted = this.visit(given, inner);
-      if (Object.is(converted, given)) continue;
-      if (result === value) result = copyOf(value) as typeof result;
-      result[inner] = converted;
+      copy[inner] = this.visit((value as typeof copy)[inner], inner);
     }
     ancestors.pop();
     keys.pop();
-    return result;
+    return copy;
   }
 
   private count<Value>(characters: number, value: Value): Value {
@@ -122,12 +120,6 @@ function isPlain(value: unknown): value is object {
 
 function hasToJson(value: unknown): value is { toJSON(key: string): unknown } {
   return typeof (value as { toJSON?: unknown } | null | undefined)?.toJSON === 'function';
-}
-
-/** A shallow copy without a `toJSON` method. */
-function copyOf(value: object): object {
-  if (Array.isArray(value)) return Array.from(value as unknown[]);
-  return { ...value, ...(hasToJson(value) && { toJSON: undefined }) };
 }
 
 /** Each element takes at least a character, unless the view has JSON of its own. */
