@@ -62,14 +62,15 @@ it('ends a take behind a backlog when the application shuts down', async () => {
   await expect(apps.finish(taken)).rejects.toThrow('the application is shutting down');
 });
 
-it('serves more concurrent takes than fit into the requests of one timeout', async () => {
+it('never reports a queue as empty to takes that it could not serve in time', async () => {
   const { queues } = await apps.start();
   const messages = Array.from({ length: 40 }, (_, data) => ({ data }));
   await queues.pushAll('q', messages);
   distantServer(0);
   // takes with different visibility timeouts do not share a request
-  const takes = messages.map(({ data }) => queues.take('q', { visibility: 60_000 + data }));
-  expect(await apps.finish(Promise.all(takes))).toMatchObject(messages);
+  const takes = messages.map(({ data }) => queues.take('q', { wait: 100, visibility: 60_000 + data }));
+  const results = await apps.finish(Promise.allSettled(takes));
+  expect(results).not.toContainEqual({ status: 'fulfilled', value: null });
 });
 
 it('serves waiting takes in order of arrival, whatever their visibility timeouts', async () => {

@@ -52,7 +52,7 @@ export class QueueReceiver {
   private readonly flushListeners: (() => void)[] = [];
   private readonly receives = new ReceiveList();
   private isBusy = false;
-  /** Counts the responses that have worked off part of a backlog, of expired messages or of receives. */
+  /** Counts the responses that have worked off part of a backlog of expired messages. */
   private advances = 0;
   /**
    * Whether a request is due although no receive may be pending. The server notifies one process of a message, so a
@@ -311,10 +311,8 @@ export class QueueReceiver {
     this.reporter.clear();
     if (isIdle) this.poller.watch(this.queue.name, this, this.queue.pollIntervalMs);
     else this.poller.unwatch(this.queue.name);
-    if (more || taken.length >= poll.take) {
-      this.advances++;
-      return this.receives.markAllDue();
-    }
+    if (more) this.advances++;
+    if (more || taken.length >= poll.take) return this.receives.markAllDue();
     for (const receive of this.receives.unanswered(poll)) {
       receive.sawEmptyQueue = true;
       if (receive.isLastPoll) receive.complete([]);
