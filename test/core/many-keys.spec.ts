@@ -128,11 +128,14 @@ describe('a call with many keys', () => {
     expect(await rig.within(2_000, locks.tryAcquire(keysUpTo(150)), ROUND_TRIP_MS)).not.toBeNull();
   });
 
-  it('acquires free keys within the grace period of a short wait', async () => {
-    const rig = new Rig();
-    const { locks } = rig.replica(distant(rig));
-    expect((await rig.within(100, locks.acquire(keysUpTo(30), { wait: 5 }))).keys).toHaveLength(30);
-  });
+  it.each([4, Infinity])(
+    'acquires free keys within the grace period of a short wait, %d at a time',
+    async (maxConcurrency) => {
+      const rig = new Rig();
+      const { locks } = rig.replica(distant(rig, maxConcurrency));
+      expect((await rig.within(150, locks.acquire(keysUpTo(30), { wait: 5 }))).keys).toHaveLength(30);
+    },
+  );
 
   it('frees the later keys while the claim of an earlier one is blocked', async () => {
     const rig = new Rig();
