@@ -150,6 +150,17 @@ describe('a call with many keys', () => {
     expect([waiting.value?.held, await heldKeys(rig.replica())]).toEqual([true, keysUpTo(20)]);
   });
 
+  it('does not find a key busy that it is still releasing', async () => {
+    const rig = new Rig();
+    const between = (inner: LockBackend): LockBackend =>
+      changed(inner, {
+        claim: (claim) => rig.sleep(claim.key.endsWith(keyAt(7)) ? 120 : 0).then(() => inner.claim(claim)),
+        release: (grant) => rig.sleep(30).then(() => inner.release(grant)),
+      });
+    const { locks } = rig.replica({ between });
+    expect((await rig.within(250, locks.acquire(keysUpTo(20), { wait: 50 }))).keys).toHaveLength(20);
+  });
+
   it.each([1, 4, Infinity])('ends with its wait, with %d requests at a time', async (maxConcurrency) => {
     const rig = new Rig();
     const replica = rig.replica(distant(rig, maxConcurrency));

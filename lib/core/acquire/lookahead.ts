@@ -23,7 +23,7 @@ export interface LookaheadHost {
   isContended(key: string): boolean;
   /** Makes one attempt, which joins no wait queue and ends with the call's `wait`. */
   attempt(key: NamedKey): Promise<Result>;
-  release(holds: readonly HeldLock[]): void;
+  release(holds: readonly HeldLock[]): Promise<void>;
 }
 
 /**
@@ -56,7 +56,10 @@ export class Lookahead {
       round.push(one);
     }
     const unanswered = new Set(round);
-    const onStall = (): void => this.discard(round.slice(round.findIndex((one) => unanswered.has(one))));
+    const releases: Promise<void>[] = [];
+    const onStall = (): void => {
+      releases.push(this.discard(round.slice(round.findIndex((one) => unanswered.has(one)))));
+    };
     let timer: Timer | undefined;
     const attempt = async (one: NamedKey): Promise<void> => {
       results.set(one, await host.attempt(one));
@@ -65,6 +68,8 @@ export class Lookahead {
       if (unanswered.size > 0) timer = setResponseTimer(this.clock, onStall, STALL_MS);
     };
     await Promise.all(round.map(attempt));
+    // The next round would find those keys held by this call.
+    await Promise.all(releases);
   }
 
   /** Removes and returns the result for the key, if it was attempted. */
@@ -77,13 +82,13 @@ export class Lookahead {
   /** Releases the locks that were not taken. Call it before waiting for the key at this index, and at the end. */
   stopAt(index: number): void {
     this.waitedAt = index;
-    this.discard([...this.results.keys()]);
+    void this.discard([...this.results.keys()]);
   }
 
-  private discard(keys: readonly NamedKey[]): void {
+  private discard(keys: readonly NamedKey[]): Promise<void> {
     const holds = keys.map((key) => this.take(key)).filter((result) => result instanceof HeldLock);
     // No work has run under them, and `minHold` would make the call wait for itself.
     for (const hold of holds) hold.lingerFor(0);
-    this.host.release(holds);
+    return this.host.release(holds);
   }
 }
