@@ -77,7 +77,13 @@ export class RequestLimiter {
    * @returns the ticket, if the request was queued
    */
   enter(request: QueuedRequest, hasPriority: boolean, nowMs: number): QueueTicket | undefined {
-    const batch = this.groupCommit && this.batchFor(request);
+    // A lone caller pays nothing for the rules below.
+    if (this.inFlight === 0 && this.backlog.size === 0) {
+      this.inFlight++;
+      request.dispatch(nowMs);
+      return undefined;
+    }
+    const batch = this.batchFor(request);
     const wouldOvertake = batch && (hasPriority ? this.backlog.prioritySize : this.waiting) > 0;
     if (wouldOvertake || !this.hasRoom(batch, this.capacity))
       return this.backlog.add(request, hasPriority, nowMs);
