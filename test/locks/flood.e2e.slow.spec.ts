@@ -8,9 +8,11 @@ import { RedisServer } from '../support/servers/redis-server.js';
 import { Reader } from '../support/apps/telemetry-ledger.js';
 import { until } from '../support/until.js';
 
-const CALLS = 5_000;
+const CALLS = 6_000;
 /** The limit of in-flight Redis requests per process. */
 const MAX_IN_FLIGHT = 256;
+/** Five single requests, and batches until they have 1,024 entries. The last batch is filled. */
+const MAX_CALLS_IN_FLIGHT = 5 + 1_024 + 64;
 
 let server: RedisServer;
 let locks: LockService;
@@ -60,7 +62,9 @@ const flood = (wait: Duration): Promise<string>[] =>
 
 it('thousands of concurrent calls succeed, and metrics, events and log report the local backlog', async () => {
   const calls = flood('2m');
-  expect([locks.unsent, locks.gauges.waiting]).toEqual([CALLS - MAX_IN_FLIGHT, CALLS]);
+  expect(CALLS - locks.unsent).toBeGreaterThan(1_024);
+  expect(CALLS - locks.unsent).toBeLessThan(MAX_CALLS_IN_FLIGHT);
+  expect(locks.gauges.waiting).toBe(CALLS);
   expect(await metric('interlock.unsent')).toEqual({ all: expect.any(Number) });
   expect(await metric('interlock.waiting')).toEqual({ all: locks.gauges.waiting });
   expect(new Set(await Promise.all(calls))).toEqual(new Set(['ran']));

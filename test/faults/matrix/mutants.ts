@@ -18,7 +18,7 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: SCRIPTS,
-        find: "checkOwner: `local value = call('GET', key)\nlocal isHolder = value and string.sub(value, 1, #owner + 1) == owner .. '|'",
+        find: "checkOwner: `local value = call('GET', key)\nlocal isHolder = value and string.byte(value, #owner + 1) == 124 and string.find(value, owner, 1, true) == 1",
         replace: "checkOwner: `local value = call('GET', key)\nlocal isHolder = value",
       },
     ],
@@ -81,8 +81,8 @@ export const MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: SCRIPTS,
-        find: "elseif string.sub(value, 1, #owner + 1) == owner .. '|' then\ncall('SET', key, owner",
-        replace: "elseif false then\ncall('SET', key, owner",
+        find: "elseif string.sub(value, 1, #owner + 1) == owner .. '|' then\nrequest = 'E'",
+        replace: "elseif false then\nrequest = 'E'",
       },
     ],
   },
