@@ -16,7 +16,6 @@ import type { Scenario, Entry } from './scenario.js';
 export const telemetry: Scenario = {
   name: 'telemetry',
   title: 'CPU time of an acquisition and its release, on the memory backend, by who listens',
-  samples: 2,
   columns: spreadColumns('µs/lock', 2),
   targets: [
     {
@@ -61,7 +60,8 @@ function entry(name: string, listen: (locks: LockService) => () => void | Promis
       const locks = new LockService(memory());
       await locks.start();
       const stop = listen(locks);
-      const times = rig.size(10_000);
+      // After the collection that precedes a sample, V8 optimizes the code again. A shorter sample would count that.
+      const times = rig.size(40_000);
       await lockOften(locks, times);
       const before = process.cpuUsage();
       await lockOften(locks, times);
