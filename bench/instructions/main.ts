@@ -1,6 +1,6 @@
 /**
  * `npm run bench:instructions -- [decorator …]`: counts the instructions of an HTTP request, which a busy machine
- * does not change. The method and the figures are in bench/results.md.
+ * does not change. The method is in docs/contributing/benchmarks.md.
  */
 import { once } from 'node:events';
 import { Agent, get, type IncomingMessage } from 'node:http';
