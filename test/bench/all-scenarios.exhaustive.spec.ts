@@ -45,7 +45,7 @@ test('every entry of every scenario has figures, from which the pages can be gen
       targets: bars.map((bar) => ({ title: bar.title })),
     });
   }
-  // a dash in a sentence would be a figure of an entry that does not exist
+  // A template that names an unknown entry renders a dash in place of the number. Only tables may have one.
   for (const page of PAGES) expect(await renderPage(page, stored)).not.toMatch(/^[^|].* –[ .,]/m);
 
   const requests = (entry: string): number =>
