@@ -19,7 +19,7 @@ groups:
           severity: critical
         annotations:
           summary: 'The lock server {{ $labels.interlock_node }} is down for at least one instance.'
-          runbook_url: 'docs/operations/troubleshooting.md#lockserverdown'
+          runbook_url: 'docs/reference/troubleshooting.md#lockserverdown'
 
       # An outage affects every pattern, so there is one alert for each lock service.
       # One failure satisfies the expression for 90 s, so `for` is that much longer than a minute.
@@ -36,7 +36,7 @@ groups:
           severity: critical
         annotations:
           summary: 'Lock requests of {{ $labels.job }}{{ with $labels.interlock_name }} ({{ . }}){{ end }} fail, because the lock server refuses them or does not respond.'
-          runbook_url: 'docs/operations/troubleshooting.md#locksunavailable'
+          runbook_url: 'docs/reference/troubleshooting.md#locksunavailable'
 
       - alert: LockLost
         expr: >-
@@ -49,7 +49,7 @@ groups:
           severity: critical
         annotations:
           summary: 'A holder lost {{ $labels.interlock_pattern }}, so two may have overlapped. Its log names the key.'
-          runbook_url: 'docs/operations/troubleshooting.md#locklost'
+          runbook_url: 'docs/reference/troubleshooting.md#locklost'
 
       # The gauge is 0 unless a lock is stuck. To exempt a pattern, add a matcher such as interlock_pattern!="export:<id>".
       - alert: LockStuck
@@ -61,7 +61,7 @@ groups:
           severity: warning
         annotations:
           summary: 'Callers of {{ $labels.interlock_pattern }} are blocked by a holder that has exceeded its atMost, or two minutes without one. The console and the log name it.'
-          runbook_url: 'docs/operations/troubleshooting.md#lockstuck'
+          runbook_url: 'docs/reference/troubleshooting.md#lockstuck'
 
       - alert: LockContention
         expr: sum by (job, interlock_name, interlock_pattern) (interlock_waiting) > 100
@@ -71,7 +71,7 @@ groups:
           severity: warning
         annotations:
           summary: 'Over 100 callers wait for {{ $labels.interlock_pattern }}.'
-          runbook_url: 'docs/operations/troubleshooting.md#lockcontention'
+          runbook_url: 'docs/reference/troubleshooting.md#lockcontention'
 
       # One stall delays the renewals of all held locks, so this counts the scrapes that saw late ones.
       - alert: EventLoopBlocked
@@ -87,7 +87,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} renews its locks late, and may lose them.'
-          runbook_url: 'docs/operations/troubleshooting.md#eventloopblocked'
+          runbook_url: 'docs/reference/troubleshooting.md#eventloopblocked'
 
       # A leader that cannot be scraped is presumed to lead for three more minutes.
       - alert: NoLeader
@@ -102,7 +102,7 @@ groups:
           severity: critical
         annotations:
           summary: 'No instance leads the group {{ $labels.interlock_group }}.'
-          runbook_url: 'docs/operations/troubleshooting.md#noleader'
+          runbook_url: 'docs/reference/troubleshooting.md#noleader'
 
       - alert: JobFailed
         expr: >-
@@ -115,7 +115,7 @@ groups:
           severity: warning
         annotations:
           summary: 'A run of {{ $labels.interlock_job }} failed or crashed in its last attempt.'
-          runbook_url: 'docs/operations/troubleshooting.md#jobfailed'
+          runbook_url: 'docs/reference/troubleshooting.md#jobfailed'
 
       - alert: JobSkipped
         expr: >-
@@ -128,7 +128,7 @@ groups:
           severity: warning
         annotations:
           summary: 'Runs of {{ $labels.interlock_job }} were skipped or held up. The log gives the reason.'
-          runbook_url: 'docs/operations/troubleshooting.md#jobskipped'
+          runbook_url: 'docs/reference/troubleshooting.md#jobskipped'
 
       - alert: JobOverdue
         expr: >-
@@ -141,7 +141,7 @@ groups:
           severity: warning
         annotations:
           summary: 'A run of {{ $labels.interlock_job }} {{ if eq $labels.interlock_outcome "missed" }}did not start when it was due{{ else }}has outlasted its atMost{{ end }}.'
-          runbook_url: 'docs/operations/troubleshooting.md#joboverdue'
+          runbook_url: 'docs/reference/troubleshooting.md#joboverdue'
 
       - alert: DeadLetters
         expr: max by (job, interlock_name, interlock_queue) (interlock_queue_depth{interlock_state="dead"}) > 0
@@ -151,7 +151,7 @@ groups:
           severity: warning
         annotations:
           summary: 'The queue {{ $labels.interlock_queue }} has dead letters. Retry or delete them.'
-          runbook_url: 'docs/operations/troubleshooting.md#deadletters'
+          runbook_url: 'docs/reference/troubleshooting.md#deadletters'
 
       # The age is 0 while every waiting message is blocked by its key. Such a backlog counts if it does not shrink, and
       # no handler has completed. A handler that pushes its successor keeps the backlog at 1.
@@ -176,4 +176,4 @@ groups:
           severity: warning
         annotations:
           summary: 'The oldest message of {{ $labels.interlock_queue }} has waited for over five minutes.'
-          runbook_url: 'docs/operations/troubleshooting.md#queuebacklog'
+          runbook_url: 'docs/reference/troubleshooting.md#queuebacklog'

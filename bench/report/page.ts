@@ -14,9 +14,9 @@ export interface Page {
 const TEMPLATE = new URL('benchmarks.template.md', import.meta.url);
 
 export const PAGES: readonly Page[] = [
-  { file: 'docs/benchmarks.md' },
+  { file: 'docs/reference/benchmarks.md' },
   { file: 'README.md', tables: { '## Performance': 'readme' } },
-  { file: 'docs/operations/capacity.md', tables: { '# Capacity': 'cost', '## Idle cost': 'idle' } },
+  { file: 'docs/reference/capacity.md', tables: { '# Capacity': 'cost', '## Idle cost': 'idle' } },
 ];
 
 function pathOf({ file }: Page): string {

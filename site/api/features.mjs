@@ -41,11 +41,11 @@ export const FEATURES = [
   ),
   ofRoot('jobs', 'Jobs', 'guides/cron-jobs', /^jobs\//),
   ofRoot('leader-election', 'Leader election', 'guides/leader-election', /^leadership\//),
-  ofRoot('sharding', 'Sharding', 'guides/sharding', /^sharding\//),
-  ofEntry('queues', 'Queues', 'guides/queues'),
+  ofRoot('sharding', 'Sharding', 'reference/sharding', /^sharding\//),
+  ofEntry('queues', 'Queues', 'reference/queues'),
   ofEntry('signals', 'Signals', 'reference/signals'),
   ofEntry('latches', 'Latches, barriers, counters', 'reference/latches'),
-  ofRoot('errors', 'Errors', 'operations/troubleshooting', /^common\/errors|exception/),
+  ofRoot('errors', 'Errors', 'reference/troubleshooting', /^common\/errors|exception/),
   ofEntry('testing', 'Testing', 'guides/testing'),
   ofRoot(
     'monitoring',
@@ -53,9 +53,9 @@ export const FEATURES = [
     'guides/monitoring',
     /^(module\/inventory|nest\/discovery|spi)\/|^(core|common)\/(holder|health|telemetry\/(events|census))/,
   ),
-  ofEntry('terminus', 'Terminus', 'operations/observability'),
-  ofEntry('opentelemetry', 'OpenTelemetry', 'operations/observability'),
-  ofEntry('console', 'Console', 'operations/console'),
+  ofEntry('terminus', 'Terminus', 'reference/metrics'),
+  ofEntry('opentelemetry', 'OpenTelemetry', 'reference/metrics'),
+  ofEntry('console', 'Console', 'reference/console'),
   ofEntry('redis', 'Redis and Redlock', 'backends/redis'),
   ofEntry('postgres', 'PostgreSQL', 'backends/postgres'),
   ofEntry('mysql', 'MySQL', 'backends/mysql'),
@@ -63,7 +63,7 @@ export const FEATURES = [
   ofEntry('zookeeper', 'ZooKeeper', 'backends/zookeeper'),
   ofEntry('etcd', 'etcd', 'backends/etcd'),
   ofRoot('memory', 'Memory backend', 'guides/testing', /^backends\/memory\//),
-  ofEntry('backend', 'Custom backends', 'backends/your-own'),
+  ofEntry('backend', 'Custom backends', 'backends/custom'),
 ];
 
 /** The methods of `LockService` through which a feature is used, by its folder. */

@@ -69,7 +69,7 @@ export function overview(symbols) {
   return [
     NOT_INDEXED,
     '# API reference\n',
-    'Every export has a page with its signature and options. For working examples, see [getting started](/docs/getting-started.md) and the guides.\n',
+    'Every export has a page with its signature and options. For working examples, see [getting started](/docs/guides/getting-started.md) and the guides.\n',
     '## Start here\n',
     table(['Task', 'Use', 'Import from'], firstSteps),
     '## Features\n',

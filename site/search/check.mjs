@@ -4,11 +4,11 @@ import { join } from 'node:path';
 import { root } from '../../scripts/run.mjs';
 import { loadSearch } from './built-index.mjs';
 
-const MESSAGES_PAGE = 'docs/operations/troubleshooting';
+const MESSAGES_PAGE = 'docs/reference/troubleshooting';
 
 /** Tasks as users type them, by the guide that must be the first result. */
 const TASKS = {
-  'once-per-key': [
+  'docs/guides/once-per-key': [
     'double click',
     'prevent double submit',
     'webhook',
@@ -17,23 +17,28 @@ const TASKS = {
     'idempotency',
     'idempotency key',
   ],
-  microservices: ['kafka', 'rabbitmq'],
-  'single-flight': ['refresh token', 'token refresh', 'oauth token refresh race', 'cache stampede'],
-  transactions: [
+  'docs/reference/microservices': ['kafka', 'rabbitmq'],
+  'docs/guides/single-flight': [
+    'refresh token',
+    'token refresh',
+    'oauth token refresh race',
+    'cache stampede',
+  ],
+  'docs/guides/transactions': [
     'prisma transaction',
     'stock update in a Prisma transaction',
     'update stock',
     'oversell',
     'typeorm transaction',
   ],
-  'leader-election': [
+  'docs/guides/leader-election': [
     'websocket',
     'websocket client on one instance',
     'leader client error',
     'restart client on leader after error',
     'singleton',
   ],
-  'cron-jobs': [
+  'docs/guides/cron-jobs': [
     'cron',
     'cron runs twice',
     'nightly job',
@@ -42,8 +47,14 @@ const TASKS = {
     'missed cron',
     'cron job not running',
   ],
-  testing: ['mock', 'mock LockService', 'unit test', 'test job alert', 'how to test a nightly job'],
-  monitoring: [
+  'docs/guides/testing': [
+    'mock',
+    'mock LockService',
+    'unit test',
+    'test job alert',
+    'how to test a nightly job',
+  ],
+  'docs/guides/monitoring': [
     'stuck lock',
     'who holds a lock',
     'find lock holder',
@@ -51,11 +62,11 @@ const TASKS = {
     'health check',
     'prometheus',
   ],
-  recipes: ['debounce', 'migrations', 'run migrations once', 'rate limit partner API'],
-  locks: ['deadlock', 'mutex', 'race condition', 'semaphore'],
-  'schedule-per-customer': ['dynamic cron', 'schedule per tenant'],
-  bullmq: ['bullmq', 'bullmq one job per user'],
-  migrating: ['replace redlock'],
+  'docs/reference/recipes': ['debounce', 'migrations', 'run migrations once', 'rate limit partner API'],
+  'docs/guides/locks': ['deadlock', 'mutex', 'race condition', 'semaphore'],
+  'docs/reference/stored-jobs': ['dynamic cron', 'schedule per tenant'],
+  'docs/reference/bullmq': ['bullmq', 'bullmq one job per user'],
+  'docs/reference/switching': ['replace redlock'],
 };
 
 /** Operators' problems, by the page that must be among the first three results: a guide may outrank it. */
@@ -71,21 +82,21 @@ const PROBLEMS = {
     'method returns undefined',
     'queue not processing messages',
   ],
-  'docs/operations/production': ['AWS Lambda', 'redis goes down', 'kubernetes SIGTERM', 'vercel'],
+  'docs/guides/production': ['AWS Lambda', 'redis goes down', 'kubernetes SIGTERM', 'vercel'],
   'docs/guides/monitoring': ['unlock manually', 'lock not released', 'force unlock'],
-  'docs/operations/upgrading': ['zero downtime deploy'],
-  'docs/operations/capacity': ['too many connections'],
-  'docs/operations/console': ['admin dashboard UI'],
+  'docs/reference/upgrading': ['zero downtime deploy'],
+  'docs/reference/capacity': ['too many connections'],
+  'docs/reference/console': ['admin dashboard UI'],
 };
 
 /** Other queries, with the page that must be first. */
 const LOOKUPS = {
   zookeeper: 'docs/backends/zookeeper',
-  pm2: 'docs/getting-started',
-  'graceful shutdown': 'docs/operations/production',
+  pm2: 'docs/guides/getting-started',
+  'graceful shutdown': 'docs/guides/production',
   LOCK_TIMEOUT: MESSAGES_PAGE,
   '@OncePerTick': 'api/jobs/OncePerTick',
-  debou: 'docs/guides/recipes',
+  debou: 'docs/reference/recipes',
   webhok: 'docs/guides/once-per-key',
 };
 
@@ -105,9 +116,7 @@ export async function checkSearch(symbols) {
   const messages = quotedMessages();
   /** @type {(readonly [query: string, page: string, worstRank: number])[]} */
   const cases = [
-    ...Object.entries(TASKS).flatMap(([guide, queries]) =>
-      queries.map((query) => [query, `docs/guides/${guide}`, 1]),
-    ),
+    ...Object.entries(TASKS).flatMap(([page, queries]) => queries.map((query) => [query, page, 1])),
     ...Object.entries(PROBLEMS).flatMap(([page, queries]) => queries.map((query) => [query, page, 3])),
     ...Object.entries(LOOKUPS).map(([query, page]) => [query, page, 1]),
     ...messages.map((message) => [message, MESSAGES_PAGE, 1]),

@@ -6,7 +6,7 @@
  * error code that it describes, and phrases of the messages that it quotes.
  */
 
-const MESSAGES_PAGE = 'docs/operations/troubleshooting';
+const MESSAGES_PAGE = 'docs/reference/troubleshooting';
 const ENTITIES = { '&lt;': '<', '&gt;': '>', '&quot;': '"', '&amp;': '&' };
 
 /**

@@ -8,9 +8,7 @@ import { importSnippet } from './import-snippet.js';
 
 const { ReportCycles } = await importSnippet<{
   ReportCycles: Type<{ startAt(customer: string, at: Date): Promise<void> }>;
-}>('schedule-per-customer', 'Repeat every 15 days from a start date', (code) =>
-  code.replace('24 * 60 * ', ''),
-);
+}>('stored-jobs', 'Repeat every 15 days from a start date', (code) => code.replace('24 * 60 * ', ''));
 const DATES = ['03:01:00', '03:16:00', '03:31:00'];
 const fixture = new ClusterFixture();
 

@@ -10,7 +10,10 @@ import { root, sectionOf } from './pages.js';
 mkdirSync(join(root, '.tmp'), { recursive: true });
 const folder = mkdtempSync(join(root, '.tmp', 'debounce-'));
 const file = join(folder, 'debounce.ts');
-writeFileSync(file, /^```ts\n(.*?)^```$/ms.exec(sectionOf('docs/guides/recipes.md', 'Debounce'))?.[1] ?? '');
+writeFileSync(
+  file,
+  /^```ts\n(.*?)^```$/ms.exec(sectionOf('docs/reference/recipes.md', 'Debounce'))?.[1] ?? '',
+);
 const { Reindexer, SearchIndex } = (await import(file)) as {
   Reindexer: Type<{ changed(product: string): Promise<void> }>;
   SearchIndex: Type;

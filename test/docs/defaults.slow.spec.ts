@@ -16,7 +16,7 @@ import { ROOT_SETTINGS } from '../../lib/module/module-options.js';
 import { shardSettings } from '../../lib/sharding/shard-settings.js';
 import { tableOf } from './pages.js';
 
-const SETTINGS = 'docs/reference/settings.md';
+const SETTINGS = 'docs/reference/options.md';
 const ANY_DURATION = { minMs: 0, maxMs: Infinity };
 
 type Resolve = (options: object) => unknown;
@@ -141,7 +141,7 @@ it.each<[string, () => LockBackend]>([
     new ElectionConfig({}, 'web-1', settings).forGroup('default').ttlMs,
     settings.startTimeoutMs,
   ];
-  const row = tableOf('docs/operations/production.md', 'Outages').find(([first = '']) =>
+  const row = tableOf('docs/guides/production.md', 'Outages').find(([first = '']) =>
     first.split(', ').includes(name),
   );
   expect(row?.slice(1).map((cell) => durationMs(name, cell, ANY_DURATION))).toEqual(durations);

@@ -3,7 +3,7 @@ import { expect, test } from '@jest/globals';
 import { guides, textOf } from './pages.js';
 
 /** These pages are collections, in which each section has its own failure and limits. */
-const COLLECTIONS = new Set(['docs/guides/recipes.md', 'docs/guides/migrating.md']);
+const COLLECTIONS = new Set(['docs/reference/recipes.md', 'docs/reference/switching.md']);
 const TASK_GUIDES = guides().filter((page) => !COLLECTIONS.has(page));
 
 test.each(TASK_GUIDES)('%s shows the failure before the code, and ends with its limits', (page) => {

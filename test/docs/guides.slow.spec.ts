@@ -16,7 +16,7 @@ interface Instance extends Program {
   readonly metricsUrl: string;
 }
 
-const SETUP = 'docs/getting-started.md';
+const SETUP = 'docs/guides/getting-started.md';
 const START_LIMIT_MS = 180_000;
 /** The modules whose failure the guides show, by file name. */
 const RACING_MODULES = /(webhooks|checkout|stock)\.module/;

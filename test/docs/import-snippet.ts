@@ -1,6 +1,6 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { blocksOf, root, sectionOf } from './pages.js';
+import { blocksOf, guides, root, sectionOf } from './pages.js';
 
 /** Imports the first snippet of a guide's section, as it is printed or after an `edit`. */
 export async function importSnippet<Exports>(
@@ -8,7 +8,9 @@ export async function importSnippet<Exports>(
   heading: string,
   edit = (code: string) => code,
 ): Promise<Exports> {
-  const [code] = blocksOf(sectionOf(`docs/guides/${guide}.md`, heading), 'ts');
+  const page = guides().find((one) => one.endsWith(`/${guide}.md`));
+  if (page === undefined) throw new Error(`No guide is named ${guide}.`);
+  const [code] = blocksOf(sectionOf(page, heading), 'ts');
   if (code === undefined) throw new Error(`${guide} has no snippet under "${heading}".`);
   return importCode<Exports>(guide, edit(code));
 }

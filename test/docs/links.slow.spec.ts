@@ -54,7 +54,7 @@ async function packedFiles(): Promise<string[]> {
 
 it('no link leaves the published package', async () => {
   const packed = await packedFiles();
-  expect(packed).toContain('docs/getting-started.md');
+  expect(packed).toContain('docs/guides/getting-started.md');
   expect(linksLeaving(packed)).toEqual([]);
 });
 

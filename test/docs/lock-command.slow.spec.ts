@@ -149,7 +149,7 @@ describe('Check your locks', () => {
 
 describe('three containers that migrate an empty database with TypeORM', () => {
   const [entrypoint = ''] = blocksOf(
-    sectionOf('docs/guides/scripts.md', "Run migrations in a container's entrypoint"),
+    sectionOf('docs/reference/scripts.md', "Run migrations in a container's entrypoint"),
     'sh',
   );
 

@@ -51,7 +51,7 @@ beforeAll(async () => {
   redis = await RedisServer.start();
   broker = await RabbitMqServer.start();
   project.write('src/main.ts', MAIN);
-  for (const [index, code] of blocksOf(textOf('docs/guides/microservices.md'), 'ts')
+  for (const [index, code] of blocksOf(textOf('docs/reference/microservices.md'), 'ts')
     .slice(0, RECIPES.length)
     .entries())
     project.write(

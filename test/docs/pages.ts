@@ -23,8 +23,26 @@ export function isForContributors(file: string): boolean {
   return /^(CONTRIBUTING\.md$|docs[/\\](adr|contributing)[/\\])/.test(file);
 }
 
+const OVERVIEWS = new Set(['concepts.md', 'getting-started.md', 'guarantees.md', 'production.md']);
+const REFERENCE_GUIDES = [
+  'bullmq',
+  'microservices',
+  'queues',
+  'recipes',
+  'scripts',
+  'sharding',
+  'stored-jobs',
+  'switching',
+];
+
+/** The pages that solve a task. Their snippets form one project. */
 export function guides(): string[] {
-  return readdirSync(join(root, 'docs/guides')).map((file) => `docs/guides/${file}`);
+  return [
+    ...readdirSync(join(root, 'docs/guides'))
+      .filter((file) => !OVERVIEWS.has(file))
+      .map((file) => `docs/guides/${file}`),
+    ...REFERENCE_GUIDES.map((name) => `docs/reference/${name}.md`),
+  ];
 }
 
 export function textOf(page: string): string {

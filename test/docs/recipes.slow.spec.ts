@@ -50,7 +50,7 @@ const { EditLocks } = await importSnippet<{ EditLocks: new (locks: LockService) 
 const { Billing, BillingJobs } = await importSnippet<{
   Billing: Type<{ charge(): Promise<string> }>;
   BillingJobs: Type;
-}>('schedule-per-customer', 'Use a request-scoped tenant in a job');
+}>('stored-jobs', 'Use a request-scoped tenant in a job');
 
 const times = <T>(length: number, call: () => T): T[] => Array.from({ length }, call);
 const inTransaction = <T>(work: () => Promise<T>): Promise<T> =>

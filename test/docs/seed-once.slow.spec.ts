@@ -44,8 +44,8 @@ async function startReplica(): Promise<INestApplicationContext> {
   return app.init();
 }
 
-it('shows the tested seed verbatim in docs/guides/recipes.md', () => {
-  const page = readFileSync(join(import.meta.dirname, '../../docs/guides/recipes.md'), 'utf8');
+it('shows the tested seed verbatim in docs/reference/recipes.md', () => {
+  const page = readFileSync(join(import.meta.dirname, '../../docs/reference/recipes.md'), 'utf8');
   const code = readFileSync(join(import.meta.dirname, 'seed-once.ts'), 'utf8');
   expect(page).toContain(`\`\`\`ts\n${code}\`\`\`\n`);
 });

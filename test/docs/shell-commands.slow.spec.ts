@@ -41,7 +41,7 @@ it('the tarball is named in full with the current version, because Windows expan
   expect(names.filter((name) => !name.endsWith(`: nestjs-interlock-${version}.tgz`))).toEqual([]);
 });
 
-it.each(['README.md', 'docs/getting-started.md', 'sample/00-starter/README.md'])(
+it.each(['README.md', 'docs/guides/getting-started.md', 'sample/00-starter/README.md'])(
   '%s packs with steps that also work under ignore-scripts and NODE_ENV=production',
   (page) => {
     expect(textOf(page)).toMatch(/^npm ci --include=dev\nnpm run build\n(.*\n)?npm pack/m);

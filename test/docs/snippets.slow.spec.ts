@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, expect, test } from '@jest/globals';
-import { pages, root, textOf } from './pages.js';
+import { guides, pages, root, textOf } from './pages.js';
 import { generatePrismaClient } from './prisma-client.js';
 
 // from there, imports resolve to the companions' packages as well
@@ -28,7 +28,7 @@ const importsOf = (text: string): string => text.match(/^import .*;$/gm)?.join('
 function snippetsOf(page: string): Snippet[] {
   const text = textOf(page);
   const id = page.replaceAll(/[^a-zA-Z0-9]+/g, '-');
-  const project = page.startsWith('docs/guides/') ? 'guides' : id;
+  const project = guides().includes(page) ? 'guides' : id;
   return [...text.matchAll(/^```ts\n(.*?)^```$/gms)].map((match, index) => {
     const line = text.slice(0, match.index).split('\n').length;
     const name = /^\/\/ src\/([\w.-]+\.ts)\n/.exec(match[1] ?? '')?.[1] ?? `${id}-line-${line}.ts`;

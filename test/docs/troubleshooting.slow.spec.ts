@@ -17,7 +17,7 @@ function sources(): string {
     .replaceAll('\\', '');
 }
 
-const page = readFileSync(join(root, 'docs/operations/troubleshooting.md'), 'utf8');
+const page = readFileSync(join(root, 'docs/reference/troubleshooting.md'), 'utf8');
 
 /** Returns the first capture group of every match. */
 function captures(text: string, pattern: RegExp): string[] {
@@ -28,7 +28,7 @@ function captures(text: string, pattern: RegExp): string[] {
 const NOT_AN_ERROR_CODE =
   /^(ERR_|ABORT_ERR$|EVENT_LISTENER_|PG_BOSS_|SQS_|TASK_HANDLER_|SCHEDULER?_|(INTERLOCK_URL|INTERLOCK_PREFIX|REDIS_URL|NODE_ENV|MASTER_CHANGE|STRICT_TRANS_TABLES|SUBSTRING_INDEX)$)/;
 
-test('docs/operations/troubleshooting.md indexes exactly the error codes of the library', () => {
+test('docs/reference/troubleshooting.md indexes exactly the error codes of the library', () => {
   const defined = captures(sources(), /'([A-Z]+(?:_[A-Z]+)+)'/g).filter(
     (code) => !NOT_AN_ERROR_CODE.test(code),
   );
@@ -37,7 +37,7 @@ test('docs/operations/troubleshooting.md indexes exactly the error codes of the 
   expect(new Set(captures(headingsAndLabels, /`([A-Z_]+)`/g))).toEqual(new Set(defined));
 });
 
-test('every message of docs/operations/troubleshooting.md occurs in the library', () => {
+test('every message of docs/reference/troubleshooting.md occurs in the library', () => {
   const ours = sources();
   const index = page.slice(page.indexOf('## Errors and messages'));
   const entries = captures(index, /^(- .*)/gm);

@@ -1,5 +1,5 @@
 /**
- * The column "Kills its process" of docs/reference/guarantees.md, except for jobs. The server cannot tell which
+ * The column "Kills its process" of docs/guides/guarantees.md, except for jobs. The server cannot tell which
  * callback ended a process, so one process dies inside all of them, and the tests observe the instance that is left.
  */
 import { afterAll, beforeAll, expect, it } from '@jest/globals';

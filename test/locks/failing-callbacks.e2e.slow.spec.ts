@@ -1,4 +1,4 @@
-/** The columns "Throws" and "Hangs" of docs/reference/guarantees.md, except for leaders and jobs. */
+/** The columns "Throws" and "Hangs" of docs/guides/guarantees.md, except for leaders and jobs. */
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Controller, Get, Logger, UseInterceptors, type ModuleMetadata } from '@nestjs/common';
 import { Test } from '@nestjs/testing';

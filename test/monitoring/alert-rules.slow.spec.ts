@@ -1,4 +1,4 @@
-/** Each shipped alert rule fires when docs/operations/troubleshooting.md and docs/contributing/known-limits.md say, and once per event. Times are minutes. */
+/** Each shipped alert rule fires when docs/reference/troubleshooting.md and docs/contributing/known-limits.md say, and once per event. Times are minutes. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from '@jest/globals';

@@ -123,7 +123,7 @@ async function stageEvents({ locks, jobs }: Application): Promise<void> {
 
 it.each(ALERTS)('links %s to its section of the troubleshooting page', (alert) => {
   const rule = RULES.split('- alert: ').find((text) => text.startsWith(`${alert}\n`));
-  const page = 'docs/operations/troubleshooting.md';
+  const page = 'docs/reference/troubleshooting.md';
   expect(rule).toContain(`runbook_url: '${page}#${alert.toLowerCase()}'`);
   expect(read(`../${page}`)).toContain(`\n### ${alert}\n`);
 });

@@ -9,7 +9,7 @@ import { GuardedProcess } from '../support/processes/guarded-process.js';
 import { PostgresServer } from '../support/servers/postgres-server.js';
 import { until } from '../support/until.js';
 
-const GUIDE = 'docs/getting-started.md';
+const GUIDE = 'docs/guides/getting-started.md';
 const NPM_FLAGS = ['--no-audit', '--no-fund', '--ignore-scripts'];
 const BUNDLE = 'main.js';
 const TIMEOUT_MS = 60_000;

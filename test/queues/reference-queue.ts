@@ -29,7 +29,7 @@ export interface ModelMessage {
   death: Omit<DeadLettered, 'id'> | undefined;
 }
 
-/** The promises of docs/guides/queues.md as a plain list, in which each message has exactly one state. */
+/** The promises of docs/reference/queues.md as a plain list, in which each message has exactly one state. */
 export class ReferenceQueue {
   paused = false;
   /** The caller removes the entries that it has checked. */

@@ -5,8 +5,8 @@ import { expect, it } from '@jest/globals';
 
 const here = dirname(fileURLToPath(import.meta.url));
 
-it('shows the tested backend verbatim in docs/backends/your-own.md', () => {
-  const page = readFileSync(join(here, '../../docs/backends/your-own.md'), 'utf8');
+it('shows the tested backend verbatim in docs/backends/custom.md', () => {
+  const page = readFileSync(join(here, '../../docs/backends/custom.md'), 'utf8');
   const code = readFileSync(join(here, 'own-backend.spec.ts'), 'utf8');
   expect(page).toContain(`\`\`\`ts\n${code}\`\`\`\n`);
 });

@@ -51,7 +51,7 @@ export class Counter1767225600000 {
   up = (runner) => runner.query('CREATE TABLE counter AS SELECT 0 AS n FROM pg_sleep(2)');
 }`;
 
-const project = new GuideProject(['docs/guides/bullmq.md', 'docs/backends/postgres.md']);
+const project = new GuideProject(['docs/reference/bullmq.md', 'docs/backends/postgres.md']);
 const running: Program[] = [];
 let library: CompiledLibrary;
 let redis: RedisServer;

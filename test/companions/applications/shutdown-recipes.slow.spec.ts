@@ -32,7 +32,7 @@ beforeAll(async () => {
 afterAll(async () => library[Symbol.asyncDispose]());
 
 function sectionUnder(heading: string): string {
-  const [, rest = ''] = textOf('docs/operations/production.md').split(`\n### ${heading}\n`);
+  const [, rest = ''] = textOf('docs/guides/production.md').split(`\n### ${heading}\n`);
   return rest.split('\n##')[0] ?? '';
 }
 

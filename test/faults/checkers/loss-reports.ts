@@ -5,7 +5,7 @@ import { areCompatible } from './share.js';
 export interface WorkInterval extends PerceivedHold {
   /** The number of `lost` events for it. */
   readonly lossReports: number;
-  /** Whether its process died, or a limit in docs/reference/guarantees.md prevents the report. */
+  /** Whether its process died, or a limit in docs/guides/guarantees.md prevents the report. */
   readonly isExcused: boolean;
 }
 

@@ -1,4 +1,4 @@
-/** The rows for jobs in the table "When your code fails" of docs/reference/guarantees.md. */
+/** The rows for jobs in the table "When your code fails" of docs/guides/guarantees.md. */
 import { describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { Cron, Interval } from '@nestjs/schedule';

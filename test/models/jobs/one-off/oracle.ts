@@ -1,5 +1,5 @@
 /**
- * Checks the guarantees of docs/guides/schedule-per-customer.md for one-off jobs and slots: a job runs for its latest time and
+ * Checks the guarantees of docs/reference/stored-jobs.md for one-off jobs and slots: a job runs for its latest time and
  * data or is reported, it never runs for a replaced time, and a job that hangs leaves a slot to the others.
  * Each failed attempt is followed by another attempt or by one report, also if the job is replaced or removed.
  */
