@@ -32,10 +32,12 @@ const SUBJECTS = {
   reject: 'QUEUE',
   'pause-queue': 'QUEUE',
   'resume-queue': 'QUEUE',
+  purge: 'QUEUE',
   dead: 'QUEUE',
   'retry-dead': 'QUEUE',
   'delete-dead': 'QUEUE',
   redrive: 'QUEUE',
+  'purge-dead': 'QUEUE',
   sql: 'DATABASE',
 } as const;
 export type CommandName = keyof typeof SUBJECTS;
@@ -124,10 +126,12 @@ export const USAGE = `nestjs-interlock <command> [options]
   reject QUEUE ID       Move one message to the dead letters after confirmation, even if it is in flight
   pause-queue QUEUE     Stop all instances from receiving the messages of a queue
   resume-queue QUEUE    Resume a paused queue
+  purge QUEUE           Delete the waiting and delayed messages after confirmation
   dead QUEUE            List the dead letters of a queue with their errors, oldest first
   retry-dead QUEUE ID   Move one dead letter back to its queue
   delete-dead QUEUE ID  Delete one dead letter after confirmation
   redrive QUEUE         Move all dead letters back to their queue
+  purge-dead QUEUE      Delete all dead letters after confirmation
 
   --url URL             Lock server URL; default: $INTERLOCK_URL
                           redis://[user:password@]host[:port][/db]   rediss:// with TLS
@@ -163,6 +167,26 @@ export const USAGE = `nestjs-interlock <command> [options]
 
   A DURATION has a unit, as in 500ms, 30s or 5m. Only 0 needs none.`;
 
+/** After a timeout, these may still have taken effect. `lock` reports its own failures. */
+export const CHANGES_STATE: ReadonlySet<CommandName> = new Set([
+  'release',
+  'clear-once',
+  'trigger',
+  'pause',
+  'resume',
+  'cancel',
+  'rerun',
+  'reschedule',
+  'remove',
+  'reject',
+  'pause-queue',
+  'resume-queue',
+  'purge',
+  'retry-dead',
+  'delete-dead',
+  'redrive',
+  'purge-dead',
+]);
 /** These write any name that they are given to the server, from which other commands and the console list it. */
 const STORES_SUBJECT: ReadonlySet<CommandName> = new Set(['lock', 'pause-queue']);
 const TAKES_MESSAGE_ID: ReadonlySet<string> = new Set(['reject', 'retry-dead', 'delete-dead']);

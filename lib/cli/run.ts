@@ -1,7 +1,8 @@
 import { LockConfigurationError } from '../common/errors/errors.js';
 import { redact } from '../common/errors/redact.js';
 import { VERSION } from '../common/version.js';
-import { parseCommandLine, USAGE, UsageError } from './command-line.js';
+import { isOutcomeUnknown } from '../core/backend-calls/outcome.js';
+import { CHANGES_STATE, parseCommandLine, USAGE, UsageError } from './command-line.js';
 import { COMMANDS } from './commands/index.js';
 import { createCommandIo, escaped, type Terminal } from './command-io.js';
 import { withHints } from './error-hints.js';
@@ -14,6 +15,7 @@ import { passwordMaskOf, type Mask } from './password-mask.js';
  */
 export async function runCommandLine(args: readonly string[], terminal: Terminal): Promise<number> {
   let mask: Mask = (text) => text;
+  let changesState = false;
   try {
     const call = parseCommandLine(args, terminal.environment);
     if (call === 'help' || call === 'version') {
@@ -23,9 +25,14 @@ export async function runCommandLine(args: readonly string[], terminal: Terminal
     mask = passwordMaskOf([call.subject, call.messageId]);
     const io = createCommandIo(call.json, terminal, mask);
     for (const warning of call.warnings) io.note(`Warning: ${warning}`);
+    changesState = CHANGES_STATE.has(call.command);
     return await COMMANDS[call.command](call, io, terminal.environment);
   } catch (error) {
     terminal.notes.write(escaped(mask(redactArguments(withHints(error), args))));
+    if (changesState && isOutcomeUnknown(error))
+      terminal.notes.write(
+        'The outcome is unknown. Check the current state before you repeat the command.\n',
+      );
     // lock settings come from flags, so configuration errors are usage errors
     if (!(error instanceof UsageError || error instanceof LockConfigurationError)) return 1;
     terminal.notes.write('Try: nestjs-interlock --help\n');

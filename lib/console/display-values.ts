@@ -17,8 +17,8 @@ export function ellipsizeBytes(text: string, maxBytes: number): string {
 }
 
 /** Shortens an error message, keeping its beginning and its end. */
-export function abridgeError(message: string, maxLength = MAX_LENGTH): string {
-  return abridge(message, maxLength);
+export function abridgeError(message: string): string {
+  return abridge(message, MAX_LENGTH);
 }
 
 /** An error message on one line for a list, whose JSON form fits into `maxBytes`. */

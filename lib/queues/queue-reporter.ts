@@ -1,6 +1,6 @@
 import type { Failure } from '../core/backend-calls/outcome.js';
 import type { RuntimeContext } from '../runtime/runtime-context.js';
-import { LockUnavailableError } from '../common/errors/errors.js';
+import { LockUnavailableError, quote } from '../common/errors/errors.js';
 import type { ResolvedQueue } from './input/queue-settings.js';
 import type { RejectResponse } from './queue-store.js';
 
@@ -41,4 +41,11 @@ export class QueueReporter {
     this.problem = undefined;
     this.lockContext.server.problems.clear(`queue ${this.queue.name}`);
   }
+}
+
+/** Describes the result of an operator's rejection. */
+export function rejectionText(outcome: 'moved' | 'full', queue: string, id: string): string {
+  return outcome === 'moved'
+    ? `Moved ${quote(id)} to the dead letters of ${quote(queue)}.`
+    : `The dead-letter queue of ${quote(queue)} is full. ${quote(id)} will not be delivered again, but blocks its key until you retry or delete a dead letter.`;
 }

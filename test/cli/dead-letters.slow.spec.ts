@@ -6,7 +6,9 @@ import { QueueService } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
 import { inTime } from './in-time.js';
 import { runCommandLine } from '../../lib/cli/run.js';
+import { FaultProxy } from '../support/network/fault-proxy.js';
 import { RedisServer } from '../support/servers/redis-server.js';
+import { until } from '../support/until.js';
 
 let server: RedisServer;
 let locks: LockService;
@@ -111,6 +113,82 @@ it('pauses and resumes a queue, and points out a name without messages', async (
   expect((await run('resume-queue labels')).output).toContain('Resumed');
   expect(await queues.pop('labels')).toMatchObject({ data: 1 });
   expect((await run('pause-queue lables')).notes).toContain('"lables" has no messages');
+});
+
+it('purges a queue and its dead letters separately, after a confirmation with their number', async () => {
+  await deadLetter('exports');
+  await queues.push('exports', 'in flight');
+  await using _message = await queues.take('exports');
+  await queues.pushAll('exports', [{ data: 1 }, { data: 2, delay: '1h' }]);
+
+  expect(await run('purge exports')).toMatchObject({
+    code: 1,
+    notes: expect.stringContaining('Permanently delete 2 waiting or delayed messages of "exports"?'),
+  });
+  expect(await queues.inspect('exports')).toMatchObject({ waiting: 1, delayed: 1 });
+  expect(JSON.parse((await run('purge exports --json', 'y\n')).output)).toEqual({
+    queue: 'exports',
+    deleted: 2,
+  });
+  expect(await queues.inspect('exports')).toMatchObject({ waiting: 0, delayed: 0, inFlight: 1, dead: 1 });
+  expect(await run('purge exports --yes')).toMatchObject({
+    code: 1,
+    output: expect.stringContaining('has no'),
+  });
+
+  expect((await run('purge-dead exports')).code).toBe(1);
+  expect(await run('purge-dead exports --yes')).toMatchObject({
+    code: 0,
+    output: 'Deleted 1 dead letter of "exports".\n',
+  });
+  expect(await queues.inspect('exports')).toMatchObject({ inFlight: 1, dead: 0 });
+});
+
+it('follows the limits and the order that a running application has set for a queue', async () => {
+  const limited = new QueueService(locks, { maxLength: 2, maxDead: 2, order: 'lifo' });
+  const ids = [];
+  for (const data of [1, 2]) {
+    ids.push((await limited.push('scans', data)).id);
+    await limited.reject('scans', ids.at(-1));
+  }
+  await limited.push('scans', 3);
+  await until(
+    async () => String(await server.call('KEYS', '*queue-rules*')) !== '',
+    'the report of the limits',
+  );
+
+  expect(await run('redrive scans')).toMatchObject({
+    code: 0,
+    notes: expect.stringContaining('still has 1'),
+  });
+  expect((await limited.listWaiting('scans')).messages.map(({ data }) => data)).toEqual([1, 3]);
+  expect(await run(`retry-dead scans ${ids[1]}`)).toMatchObject({
+    code: 1,
+    notes: expect.stringContaining('is full'),
+  });
+  const [first, second] = (await limited.listWaiting('scans')).messages;
+  expect((await run(`reject scans ${first.id} --yes`)).output).toContain('Moved');
+  expect((await run(`reject scans ${second.id} --yes`)).output).toContain('queue of "scans" is full');
+  expect(await limited.inspect('scans')).toMatchObject({ dead: 2 });
+  limited.onApplicationShutdown();
+});
+
+it('says that the outcome is unknown if a change gets no response, but not if it was never sent', async () => {
+  const environment = { INTERLOCK_PREFIX: 'interlock' };
+  const notesOf = async (...args: string[]): Promise<string> => {
+    const [output, notes] = [new PassThrough(), new PassThrough()];
+    expect(await runCommandLine(args, { input: Readable.from([]), output, notes, environment })).toBe(1);
+    return text(notes.end());
+  };
+  await using proxy = await FaultProxy.to(server.port);
+  const id = await deadLetter('unanswered');
+  proxy.loseReply((words) => words.includes(id));
+  const lost = await notesOf('retry-dead', 'unanswered', id, '--url', proxy.url);
+  expect(lost).toContain('The outcome is unknown. Check');
+  expect(lost).not.toContain('maxRetriesPerRequest');
+
+  await proxy.refuse();
+  expect(await notesOf('retry-dead', 'unanswered', id, '--url', proxy.url)).not.toContain('unknown');
 });
 
 it('accepts an ID that starts with a dash', async () => {

@@ -15,6 +15,7 @@ export interface Run {
 }
 
 interface StartedRun {
+  readonly outputSoFar: () => string;
   readonly run: Promise<Run>;
   readonly firstOutput: Promise<void>;
   readonly interrupt: () => void;
@@ -57,7 +58,9 @@ export class SampleRuns implements AsyncDisposable {
     const output = Promise.all([text(child.stdout), text(child.stderr)]);
     const run = closed.then(async () => ({ code: child.exitCode, output: (await output).join('') }));
     const firstOutput = once(child.stdout, 'data').then(() => undefined);
-    return { run, firstOutput, interrupt: () => child.kill('SIGINT') };
+    let printed = '';
+    child.stdout.on('data', (chunk) => (printed += String(chunk)));
+    return { run, firstOutput, outputSoFar: () => printed, interrupt: () => child.kill('SIGINT') };
   }
 
   /** Resolves when a server of a run has begun to write its files. */

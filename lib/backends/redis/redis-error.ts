@@ -80,7 +80,14 @@ function refusalOf(message: string, keyName = ''): string | undefined {
 export function reasonOf(cause: unknown): string {
   const message = messageOf(cause);
   const refusal = refusalOf(message);
-  return refusal === undefined ? message : `${refusal} (${message})`;
+  return refusal === undefined ? withoutAdvice(message) : `${refusal} (${message})`;
+}
+
+/** ioredis reports a broken connection by naming one of its options, which this library has set on purpose. */
+function withoutAdvice(message: string): string {
+  return /^(Reached the max retries per request|Stream isn't writeable)/.test(message)
+    ? 'the connection was closed'
+    : message;
 }
 
 /** Checks structurally, because errors from another realm (as in Jest) fail `instanceof`. */
@@ -150,7 +157,11 @@ export function redisError(
     return closedClient(`Redis at ${address}`, what, cause);
   const options = { cause, code: ERROR_CODES.get(codeOf(message)), serverMessage: serverMessageOf(message) };
   if (cause instanceof NotSent || (!wasResent && NOT_WRITTEN.test(message))) {
-    return new BackendError(`Redis at ${address} did not ${what}: ${message}.`, 'denied', options);
+    return new BackendError(
+      `Redis at ${address} did not ${what}: ${withoutAdvice(message)}.`,
+      'denied',
+      options,
+    );
   }
   if (!wasResent && refusal !== undefined) {
     return new BackendError(

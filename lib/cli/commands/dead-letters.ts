@@ -52,8 +52,12 @@ export async function redrive(queues: QueueService, call: CommandCall, io: Comma
   io.print({ queue, moved }, () =>
     moved > 0
       ? `Moved ${moved} dead ${moved === 1 ? 'letter' : 'letters'} back to ${quote(queue)}.`
-      : `${quote(queue)} has no dead letters ${underPrefix(call)}, or consumers hold them.`,
+      : `${quote(queue)} has no dead letters ${underPrefix(call)}, or consumers hold them, or it is full.`,
   );
+  // the messages have moved, so a failed count must not fail the command
+  const { dead } = await queues.inspect(queue).catch(() => ({ dead: 0 }));
+  if (moved > 0 && dead > 0)
+    io.note(`It still has ${dead}: the queue may be full, or they have failed again.`);
   return moved > 0 ? 0 : 1;
 }
 

@@ -21,7 +21,7 @@ import { LockCommand } from './lock.js';
 import { clearOnce, inspectOnce } from './once.js';
 import { contention, inspect, ls, release } from './locks.js';
 import { deleteDead, listDead, redrive, retryDead } from './dead-letters.js';
-import { listMessages, listQueues, pauseQueue, reject, resumeQueue } from './queues.js';
+import { listMessages, listQueues, pauseQueue, purge, reject, resumeQueue } from './queues.js';
 import type { QueueService } from '../../queues/queue.service.js';
 import { watch } from './watch.js';
 import { webConsole } from './web-console.js';
@@ -64,10 +64,12 @@ export const COMMANDS: Readonly<Record<CommandName, Command>> = {
   reject: queueCommand(reject),
   'pause-queue': queueCommand(pauseQueue),
   'resume-queue': queueCommand(resumeQueue),
+  purge: queueCommand(purge),
   dead: queueCommand(listDead),
   'retry-dead': queueCommand(retryDead),
   'delete-dead': queueCommand(deleteDead),
   redrive: queueCommand(redrive),
+  'purge-dead': queueCommand(purge),
 };
 
 /** Imports the queues on demand, because they load Nest. */

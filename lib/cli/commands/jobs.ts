@@ -6,6 +6,7 @@ import { terminalUser } from '../../common/terminal-user.js';
 import { keepsHistory, MIN_RECORDED_INTERVAL_MS } from '../../jobs/definitions/job-plan.js';
 import { underPrefix, type CommandCall } from '../command-line.js';
 import { errorCell, msText, table, type CommandIo } from '../command-io.js';
+import { patternText } from '../../jobs/definitions/pattern-text.js';
 import { foreignPatternWarning } from '../../jobs/schedule/pattern-review.js';
 import type { StoredJobs } from '../../jobs/stored/stored-jobs.js';
 import type { StoredJobState } from '../../jobs/stored/stored-job.js';
@@ -21,7 +22,7 @@ export async function listJobs(jobs: JobRecords, call: CommandCall, io: CommandI
           ['JOB', 'PATTERN', 'TIME ZONE', 'NEXT', 'STATE', 'INSTANCES', 'LAST RUN', 'OUTCOME'],
           found.map(({ job, pattern, timeZone = '', nextTick, replicas, last, ...state }) => [
             job,
-            pattern,
+            patternText(pattern),
             timeZone,
             state.stopped || state.paused ? '' : dateText(nextTick),
             stateText(state),
@@ -46,7 +47,7 @@ export async function listSchedules(stored: StoredJobs, call: CommandCall, io: C
           page.jobs.map((info) => [
             info.job,
             info.handler,
-            info.pattern,
+            patternText(info.pattern),
             info.timeZone ?? '',
             dateText(info.nextTick),
             info.paused ? stateText(info) : info.state,

@@ -2,7 +2,10 @@
 import { chunksOf } from '../../common/collections/chunks.js';
 import { quote, show } from '../../common/errors/errors.js';
 import { terminalUser } from '../../common/terminal-user.js';
+import { countText } from '../../core/holders/holder-text.js';
+import { deadLetterQueueOf, sourceQueueOf } from '../../queues/input/queue-name.js';
 import { isListedState, LIST_METHODS, type QueuedMessage } from '../../queues/listing/message-list.js';
+import { rejectionText } from '../../queues/queue-reporter.js';
 import type { QueueCounts } from '../../queues/queue-store.js';
 import type { QueueService } from '../../queues/queue.service.js';
 import { msText, table, type CommandIo } from '../command-io.js';
@@ -65,13 +68,12 @@ export async function reject(queues: QueueService, call: CommandCall, io: Comman
   const { subject: queue = '', messageId: id = '', yes } = call;
   const question = `Move ${quote(id)} to the dead letters of ${quote(queue)}? If a consumer has it, its handler may still start, or keep running beside the next one. Restart an instance whose handler hangs, to free its slot.`;
   const isConfirmed = yes || (await io.confirm(question));
-  const rejected = isConfirmed && (await queues.reject(queue, id, `rejected by ${terminalUser()}`));
+  const outcome = isConfirmed && (await queues.rejectWithOutcome(queue, id, `rejected by ${terminalUser()}`));
+  const rejected = outcome === 'moved' || outcome === 'full';
   const failure = isConfirmed
     ? `${quote(queue)} has no message ${quote(id)} ${underPrefix(call)}; use an ID from \`messages\`.`
     : 'Nothing was moved; confirm, or pass --yes.';
-  io.print({ queue, id, rejected }, () =>
-    rejected ? `Moved ${quote(id)} to the dead letters of ${quote(queue)}.` : failure,
-  );
+  io.print({ queue, id, rejected }, () => (rejected ? rejectionText(outcome, queue, id) : failure));
   return rejected ? 0 : 1;
 }
 
@@ -96,6 +98,26 @@ export async function resumeQueue(queues: QueueService, call: CommandCall, io: C
       : `${quote(queue)} is not paused ${underPrefix(call)}.`,
   );
   return 0;
+}
+
+/** Serves `purge` and `purge-dead`. It deletes no more messages than the question has named. */
+export async function purge(queues: QueueService, call: CommandCall, io: CommandIo): Promise<number> {
+  const { subject: queue = '', yes } = call;
+  const isDead = call.command === 'purge-dead';
+  const { waiting, delayed, dead } = await queues.inspect(isDead ? sourceQueueOf(queue) : queue);
+  const [count, noun] = isDead ? [dead, 'dead letter'] : [waiting + delayed, 'waiting or delayed message'];
+  const question = `Permanently delete ${countText(count, noun)} of ${quote(queue)}?`;
+  const isConfirmed = count === 0 || yes || (await io.confirm(question));
+  const deleted = isConfirmed
+    ? await queues.purgeAtMost(isDead ? deadLetterQueueOf(queue) : queue, count)
+    : 0;
+  const failure = isConfirmed
+    ? `${quote(queue)} has no ${noun}s ${underPrefix(call)}.`
+    : `Nothing was deleted; confirm, or pass --yes to delete ${countText(count, noun)}.`;
+  io.print({ queue, deleted }, () =>
+    deleted > 0 ? `Deleted ${countText(deleted, noun)} of ${quote(queue)}.` : failure,
+  );
+  return deleted > 0 ? 0 : 1;
 }
 
 function heldText({ heldMs }: QueuedMessage): string {

@@ -75,6 +75,8 @@ const FIELDS: Readonly<Record<ConsoleAction['type'], Fields>> = {
   'retry-dead-letter': MESSAGE,
   'delete-dead-letter': MESSAGE,
   'redrive-queue': { ...QUEUE, max: INTEGER, untilMs: INTEGER },
+  'purge-dead-letters': { ...QUEUE, max: INTEGER, untilMs: INTEGER },
+  'purge-queue': { ...QUEUE, max: INTEGER },
   'pause-queue': QUEUE,
   'resume-queue': QUEUE,
 };

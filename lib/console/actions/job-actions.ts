@@ -1,12 +1,13 @@
 /** The console's admin actions on jobs and runs. */
-import { quote } from '../../common/errors/errors.js';
+import { LockUnavailableError, quote } from '../../common/errors/errors.js';
+import { patternText } from '../../jobs/definitions/pattern-text.js';
 import { jobOfRun } from '../../jobs/records/job-records.js';
 import { firstAttemptId } from '../../jobs/records/state/run-id.js';
 import { foreignPatternWarning } from '../../jobs/schedule/pattern-review.js';
 import { storedDefinitionOf } from '../../jobs/stored/schedule-options.js';
 import type { StoredJob } from '../../jobs/stored/stored-job.js';
 import { InvalidActionError } from '../http/request-errors.js';
-import type { JobSource } from '../readers/job-health.js';
+import { runsOnResume, type JobSource } from '../readers/job-health.js';
 import type { JobReader } from '../readers/job-reader.js';
 import { changeSince, type JobAspect } from '../readers/job-version.js';
 import { hasManualOrder } from '../readers/run-rows.js';
@@ -54,7 +55,13 @@ export class JobActions {
   private async change(action: JobAction, job: string, by: string): Promise<ConsoleAnswer> {
     const { jobs } = this;
     const name = quote(job);
-    const source = await jobs.read(job);
+    let source: JobSource | undefined;
+    try {
+      source = await jobs.read(job);
+    } catch (error) {
+      if (!(error instanceof LockUnavailableError)) throw error;
+      return refused(`Nothing was done to ${name}, because the lock server could not be read.`);
+    }
     const idle = source && this.nothingToDo(action, source);
     if (idle) return idle;
     if (source) this.assertAsSeen(action, source);
@@ -86,7 +93,9 @@ export class JobActions {
         return done(`Paused ${name}; no new scheduled runs will start.`);
       case 'resume-job':
         await records.resume(job, { by });
-        return done(`Resumed ${name}; it will run at its next tick.`);
+        return done(
+          `Resumed ${name}; ${source && runsOnResume(source, jobs.logs.nowMs) ? 'its time has passed, so it runs now' : 'it follows its schedule again'}.`,
+        );
       case 'delete-job':
         // `remove` would also stop a live job that was registered at run time
         if (jobs.logs.replicas.withJob(job, jobs.logs.nowMs).length > 0)
@@ -165,7 +174,7 @@ export class JobActions {
         `${job} is declared in code, so it cannot be given a single time; give it a cron expression or an interval.`,
       );
     else await logs.addControl(job, { type: 'reschedule', override: { pattern, by } });
-    return done(`Changed the schedule of ${quote(job)} to ${quote(pattern)}.`);
+    return done(`Changed the schedule of ${quote(job)} to ${quote(patternText(pattern))}.`);
   }
 
   private async create(action: Action<'create-job'>, exists: boolean): Promise<ConsoleAnswer> {
@@ -180,7 +189,7 @@ export class JobActions {
     if (exists || !(await admin.stored.schedule(job, definition, { replaces: false })))
       return refused(`${name} was not created, because a job has that name. Choose another.`);
     return done(
-      `Created ${name} for the handler ${handler}, with the schedule ${quote(pattern)}.${noteOn(job, pattern)}`,
+      `Created ${name} for the handler ${handler}, with the schedule ${quote(patternText(pattern))}.${noteOn(job, pattern)}`,
     );
   }
 }

@@ -1,5 +1,8 @@
 /** The console's admin actions on queues and dead letters. */
 import { quote } from '../../common/errors/errors.js';
+import { countText } from '../../core/holders/holder-text.js';
+import { deadLetterQueueOf } from '../../queues/input/queue-name.js';
+import { rejectionText } from '../../queues/queue-reporter.js';
 import type { QueueService } from '../../queues/queue.service.js';
 import type { SnapshotPoller } from '../readers/snapshot-poller.js';
 import type { ConsoleAnswer } from '../state.js';
@@ -7,6 +10,7 @@ import type { SingleAction } from './action-parser.js';
 import { done, outdated, refused, unchanged } from './answers.js';
 
 type QueueAction = Extract<SingleAction, { readonly queue: string }>;
+type BulkAction = Extract<QueueAction, { readonly max?: unknown }>;
 
 const LETTERS_PER_STEP = 100;
 /** The time of a dead letter is computed from its age, so it is late by the latency of the read. */
@@ -41,7 +45,22 @@ export class QueueActions {
           ? done(`Deleted the dead letter ${quote(action.id)} of ${name}.`)
           : noDeadLetter(queue, action.id);
       case 'redrive-queue':
-        return this.redrive(queue, action.max ?? Infinity, action.untilMs);
+        return this.redrive(action);
+      case 'purge-queue': {
+        const { waiting, delayed } = await queues.inspect(queue);
+        const count = await queues.purgeAtMost(queue, Math.min(waiting + delayed, action.max ?? Infinity));
+        return count > 0
+          ? done(`Deleted ${countText(count, 'message')} of ${name}.`)
+          : unchanged(`${name} has no waiting or delayed messages.`);
+      }
+      case 'purge-dead-letters': {
+        const { count } = await this.takeSeen(action, (max) =>
+          queues.purgeAtMost(deadLetterQueueOf(queue), max),
+        );
+        return count > 0
+          ? done(`Deleted ${countText(count, 'dead letter')} of ${name}.`)
+          : outdated(`Nothing was deleted, because ${name} no longer has the dead letters that you saw.`);
+      }
       case 'pause-queue':
         if ((await queues.inspect(queue)).paused) return unchanged(`${name} was already paused.`);
         await queues.pause(queue);
@@ -54,42 +73,42 @@ export class QueueActions {
   }
 
   private async reject(queue: string, id: string, by: string): Promise<ConsoleAnswer> {
-    const [name, message] = [quote(queue), quote(id)];
     const outcome = await this.queues.rejectWithOutcome(queue, id, `rejected by ${by}`);
     if (outcome === 'missing')
-      return outdated(`${name} no longer has the message ${message}; it may have been handled.`);
+      return outdated(`${quote(queue)} no longer has the message ${quote(id)}; it may have been handled.`);
     this.poller.queues.forgetStuck(queue, id);
-    return done(
-      outcome === 'moved'
-        ? `Moved ${message} to the dead letters of ${name}.`
-        : `The dead-letter queue of ${name} is full. ${message} will not be delivered again, but blocks its key until you retry or delete a dead letter.`,
-    );
+    return done(rejectionText(outcome, queue, id));
   }
 
-  private async redrive(queue: string, max: number, untilMs: number | undefined): Promise<ConsoleAnswer> {
+  private async redrive(action: BulkAction): Promise<ConsoleAnswer> {
+    const { queue } = action;
     const name = quote(queue);
-    const { count, isFull } =
-      untilMs === undefined
-        ? { count: await this.queues.redrive(queue, max === Infinity ? {} : { max }), isFull: true }
-        : await this.redriveUntil(queue, max, untilMs);
+    const { count, isFull } = await this.takeSeen(action, (max) => this.queues.redrive(queue, { max }));
     if (count === 0 && !isFull)
       return outdated(`Nothing was moved, because ${name} no longer has the dead letters that you saw.`);
     // the messages have moved, so a failed count must not fail the action
     const { dead } = await this.queues.inspect(queue).catch(() => ({ dead: 0 }));
-    const moved = `Moved ${count} dead ${count === 1 ? 'letter' : 'letters'} back to ${name}.`;
+    const moved = `Moved ${countText(count, 'dead letter')} back to ${name}.`;
     const why = isFull
       ? 'the queue may be full, or they have failed again'
       : 'they have failed since you looked';
     return { done: count > 0, says: dead > 0 ? `${moved} It still has ${dead}: ${why}.` : moved };
   }
 
-  /** Dead letters are listed and moved oldest first, so those that the operator saw are always at the front. */
-  private async redriveUntil(
-    queue: string,
-    max: number,
-    untilMs: number,
+  /**
+   * Dead letters are listed, moved and deleted oldest first, so those that the operator saw are always at the front.
+   *
+   * @param take moves or deletes up to that many, and returns their number
+   */
+  private async takeSeen(
+    { queue, max = Infinity, untilMs }: BulkAction,
+    take: (max: number) => Promise<number>,
   ): Promise<{ readonly count: number; readonly isFull: boolean }> {
     const { queues, poller } = this;
+    if (untilMs === undefined) {
+      const count = Math.min(max, (await queues.inspect(queue)).dead);
+      return { count: count && (await take(count)), isFull: true };
+    }
     // learns the server's time
     await poller.latest();
     let count = 0;
@@ -97,9 +116,9 @@ export class QueueActions {
       const { messages } = await queues.listDead(queue, { limit: Math.min(LETTERS_PER_STEP, max - count) });
       const seen = messages.filter(({ death }) => poller.nowMs - death.agoMs <= untilMs + LATENCY_MS).length;
       if (seen === 0) break;
-      const moved = await queues.redrive(queue, { max: seen });
-      count += moved;
-      if (moved < seen) return { count, isFull: true };
+      const taken = await take(seen);
+      count += taken;
+      if (taken < seen) return { count, isFull: true };
     }
     return { count, isFull: false };
   }

@@ -7,7 +7,7 @@ import { errorMessage, LockError } from '../../common/errors/errors.js';
 import { DetailReader } from '../readers/detail-reader.js';
 import { EventStreams } from './event-streams.js';
 import { readViolation, writeViolation } from './csrf.js';
-import { SnapshotPoller } from '../readers/snapshot-poller.js';
+import { SnapshotPoller, type Source } from '../readers/snapshot-poller.js';
 import { OpenResponses } from './open-responses.js';
 import { PageFiles, type PageFile } from './page-files.js';
 import { bodyOf, json, reply, send, type Reply } from './replies.js';
@@ -46,7 +46,10 @@ export interface RouterOptions {
 }
 
 type Route = (call: ConsoleRequest, query: Query) => Promise<Reply>;
-type Read = (query: Query, call: ConsoleRequest) => unknown;
+type Read<T = unknown> = (query: Query, call: ConsoleRequest) => T | Promise<T>;
+type ListRead = Read<{ readonly count: number }>;
+
+const QUEUE_SOURCES: readonly Source[] = ['queueNames', 'queues'];
 
 /** Serves the page and its API. Every API route passes the cross-site checks, and actions require write access. */
 export class ConsoleRouter {
@@ -146,12 +149,21 @@ export class ConsoleRouter {
       (read: Read): Read =>
       (query, call) =>
         poller.latest().then(() => read(query, call));
+    // The lists come from the poller's data, which is also empty if it could not be read.
+    const listed = (what: string, sources: readonly Source[], read: ListRead): Read =>
+      polled(async (query, call) => {
+        const page = await read(query, call);
+        if (page.count === 0) poller.assertRead(what, sources);
+        return page;
+      });
     const forWriters =
       (read: Read): Read =>
       (query, call) =>
         requireWrite(call).then(() => read(query, call));
     return {
-      jobs: polled(async (query, call) => jobPages.list(query.list(JOB_CONDITIONS), await canWrite(call))),
+      jobs: listed('jobs', ['jobs', 'storedJobs'], async (query, call) =>
+        jobPages.list(query.list(JOB_CONDITIONS), await canWrite(call)),
+      ),
       reruns: forWriters(polled((query) => jobPages.reruns(query.list(JOB_CONDITIONS)))),
       job: polled(async (query, call) =>
         jobPages.details(query.text('name'), query.text('outcome'), query.offset(), await canWrite(call)),
@@ -160,27 +172,39 @@ export class ConsoleRouter {
       run: async (query, call) => details.run(query.text('id'), await canWrite(call)),
       payload: forWriters(polled((query) => jobPages.payload(query.text('job')))),
       handlers: forWriters(polled(() => jobs.handlers)),
-      ticks: forWriters((query) => jobPages.preview(query.schedule)),
-      queues: polled((query) => queues.page(query.list(QUEUE_CONDITIONS), poller.nowMs)),
-      queue: polled((query) => queues.row(query.text('name'), poller.nowMs)),
+      ticks: forWriters((query) => jobPages.preview(query.schedule, query.text('job'))),
+      queues: listed('queues', QUEUE_SOURCES, (query) =>
+        queues.page(query.list(QUEUE_CONDITIONS), poller.nowMs),
+      ),
+      queue: polled((query) => {
+        const row = queues.rowOf(query.text('name'), poller.nowMs);
+        if (row) return row;
+        poller.assertRead('queues', QUEUE_SOURCES);
+        throw new HttpError(404, 'This queue was not found. A new one appears within 30 seconds.');
+      }),
       'dead-letters': async (query, call) =>
         details.deadLetters(query.text('queue'), query.cursor, await canWrite(call)),
       messages: async (query, call) =>
         details.messages(query.text('queue'), query.text('state'), query.cursor, await canWrite(call)),
-      locks: polled((query) => pages.page(query.text('pattern'), query.text('after'), query.lockFilter)),
+      locks: listed('locks', ['locks'], (query) =>
+        pages.page(query.text('pattern'), query.text('after'), query.lockFilter),
+      ),
       contention: polled(() => poller.contention.keys),
-      instances: async (query) =>
-        instanceListsOf((await poller.latest()).cluster, query.text('search'), {
+      instances: async (query) => {
+        const { cluster } = await poller.latest();
+        if (!cluster.replicas?.length) poller.assertRead('instances', ['jobs', 'groups']);
+        return instanceListsOf(cluster, query.text('search'), {
           instances: query.offset(),
           leaders: query.offset('leaders'),
           shards: query.offset('shards'),
-        }),
+        });
+      },
     };
   }
 
   private async readState(call: ConsoleRequest, query: Query): Promise<Reply> {
     const serialize = await this.serializerFor(call, query);
-    return reply(200, serialize(await this.poller.latest()).text);
+    return reply(200, serialize(await this.poller.latest()));
   }
 
   private async openEvents(call: ConsoleRequest, query: Query): Promise<Reply> {

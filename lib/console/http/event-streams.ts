@@ -7,10 +7,8 @@ import { reply, type Reply } from './replies.js';
 import { HttpError } from './request-errors.js';
 import type { Serializer } from './snapshot-texts.js';
 
-/** Forces pages to reconnect, so that the guards run again and revoked access takes effect. */
-const MAX_STREAM_MS = 300_000;
-/** An unchanged snapshot is resent at this interval. */
-const HEARTBEAT_MS = 10_000;
+/** A page then reconnects, which runs the guards again. The poller keeps running meanwhile, because it idles only later. */
+const MAX_STREAM_MS = 8_000;
 const MAX_STREAMS = 200;
 
 const HEADERS = {
@@ -24,8 +22,7 @@ interface Stream {
   readonly response: ServerResponse;
   readonly serialize: Serializer;
   readonly timer: Timer;
-  /** Undefined until the stream has started. */
-  sent?: { readonly signature: string; readonly atMs: number };
+  hasStarted?: true;
 }
 
 /** Broadcasts to a bounded number of streams. It subscribes to the poller only while a stream is open. */
@@ -68,9 +65,8 @@ export class EventStreams {
   }
 
   private start(stream: Stream, first: ConsoleSnapshot): void {
-    const { text, signature } = stream.serialize(first);
-    stream.sent = { signature, atMs: this.clock.now() };
-    stream.response.write(`retry: 2000\n\ndata: ${text}\n\n`);
+    stream.hasStarted = true;
+    stream.response.write(`retry: 2000\n\ndata: ${stream.serialize(first)}\n\n`);
     this.unwatch ??= this.poller.watch((snapshot) => this.broadcast(snapshot));
   }
 
@@ -81,16 +77,10 @@ export class EventStreams {
   }
 
   private broadcast(snapshot: ConsoleSnapshot): void {
-    const nowMs = this.clock.now();
-    for (const stream of this.streams) {
-      const { response, sent } = stream;
+    for (const { response, serialize, hasStarted } of this.streams)
       // a slow viewer skips snapshots, so at most one is buffered beyond the socket's high-water mark
-      if (!sent || !isWritable(response) || response.writableNeedDrain) continue;
-      const { text, signature } = stream.serialize(snapshot);
-      if (signature === sent.signature && nowMs - sent.atMs < HEARTBEAT_MS) continue;
-      stream.sent = { signature, atMs: nowMs };
-      response.write(`data: ${text}\n\n`);
-    }
+      if (hasStarted && isWritable(response) && !response.writableNeedDrain)
+        response.write(`data: ${serialize(snapshot)}\n\n`);
   }
 
   private remove(stream: Stream): void {

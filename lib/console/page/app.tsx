@@ -23,6 +23,7 @@ import { Overview } from './views/overview.js';
 import { QueueList } from './views/queue-list.js';
 import { QueuePage } from './views/queue-page.js';
 import { RunPage } from './views/run-page.js';
+import { Unread } from './views/unread.js';
 import type { ViewProps } from './views/view-props.js';
 
 const VIEWS = {
@@ -42,7 +43,9 @@ const VIEWS = {
 /** Mounted anew for each view and item. Like a page load, that resets the scroll position and the focus. */
 function Main({ summary, route, isLost }: ViewProps & { readonly isLost: boolean }): JSX.Element {
   const { stale, atMs } = summary;
-  const CurrentView = VIEWS[route.view];
+  // Without any data, the counts of a view would all be zero.
+  const isUnread = stale !== undefined && stale.sinceMs === undefined;
+  const CurrentView = isUnread ? Unread : VIEWS[route.view];
   const main = useRef<HTMLElement>(null);
   useLayoutEffect(() => {
     main.current?.focus({ preventScroll: true });
@@ -50,7 +53,9 @@ function Main({ summary, route, isLost }: ViewProps & { readonly isLost: boolean
   }, []);
   return (
     <main ref={main} tabIndex={-1}>
-      {stale && <StaleNotice reason="The lock server cannot be read." sinceMs={stale.sinceMs} />}
+      {stale?.sinceMs !== undefined && (
+        <StaleNotice reason="The lock server cannot be read." sinceMs={stale.sinceMs} />
+      )}
       {!stale && isLost && <StaleNotice reason="This page is disconnected." sinceMs={atMs} />}
       <CurrentView summary={summary} route={route} />
     </main>
@@ -106,6 +111,9 @@ export function App(): JSX.Element {
             {summary && <Navigation summary={summary} route={route} />}
             <ConnectionStatus connection={connection} isStale={isStale} onRetry={() => feed.open()} />
           </header>
+          {summary?.write === false && (
+            <aside class="access">You have read-only access, so payloads and results are hidden.</aside>
+          )}
           <StaleContext.Provider value={isStale}>
             <ActionCountContext.Provider value={actionCount}>
               {summary && <Main key={place} summary={summary} route={route} isLost={isLost} />}

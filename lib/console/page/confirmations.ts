@@ -109,7 +109,7 @@ export function confirmationOf(action: ConsoleAction): Confirmation {
         title: 'Resume the selected jobs?',
         target: action.jobs.join(', '),
         description:
-          'The jobs run again at their next scheduled times. Runs skipped while they were paused are not caught up.',
+          'The jobs run again at their next scheduled times. Recurring jobs do not catch up on the runs that they skipped.',
         button: 'Resume',
       };
     case 'rerun-ticks':
@@ -148,6 +148,20 @@ export function confirmationOf(action: ConsoleAction): Confirmation {
         description: `The ${action.max === undefined ? 'dead letters' : count(action.max, 'dead letter')} that you see now will be delivered again, as if new. Later ones stay.`,
         button: 'Redrive',
       };
+    case 'purge-queue':
+      return {
+        title: 'Purge this queue?',
+        target: action.queue,
+        description: `Up to ${count(action.max ?? 0, 'waiting or delayed message')} will be deleted permanently, starting at the front of the queue. Messages in flight and dead letters stay.`,
+        button: 'Purge',
+      };
+    case 'purge-dead-letters':
+      return {
+        title: 'Purge the dead letters?',
+        target: action.queue,
+        description: `The ${count(action.max ?? 0, 'dead letter')} that you see now will be deleted permanently. Later ones stay.`,
+        button: 'Purge',
+      };
     case 'pause-queue':
       return {
         title: 'Pause this queue?',
@@ -171,6 +185,9 @@ export const TRIGGER_WARNINGS = {
   pending: 'A run of this job is already pending. Cancel it first, or the work may be done twice.',
   running: 'This job is running now. Another run may do the work twice.',
 } as const;
+
+export const DELETE_WARNING =
+  'This job is running now. Deleting it does not stop that run, and leaves no record of its outcome. To stop the run, cancel it first.';
 
 export const IN_FLIGHT_WARNING =
   'This message is in flight. Its handler is signalled to abort but not stopped, so it may keep running beside the next one, or may still start if the message is prefetched. If the handler hangs, restart its instance to free its slot.';

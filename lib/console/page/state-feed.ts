@@ -6,8 +6,8 @@ const INITIAL_BACKOFF_MS = 1_000;
 const MAX_BACKOFF_MS = 30_000;
 /** Reconnects after this long without an event, because a proxy may buffer them. */
 const IDLE_TIMEOUT_MS = 30_000;
-/** The server ends streams periodically. One that lasted this long is reopened at once, without showing an error. */
-const STABLE_STREAM_MS = 10_000;
+/** The server ends each stream after some seconds. One that lasted this long is reopened at once, without an error. */
+const STABLE_STREAM_MS = 5_000;
 
 export type ConnectionState =
   | { readonly is: 'opening' | 'live' }
@@ -61,7 +61,8 @@ export class StateFeed {
       this.receive(JSON.parse(data) as ConsoleSummary);
     };
     events.onerror = () => {
-      if (Date.now() - startMs >= STABLE_STREAM_MS) this.open();
+      events.close();
+      if (Date.now() - startMs >= STABLE_STREAM_MS) this.listen();
       else this.reconnectLater('The connection to the console was lost.');
     };
   }

@@ -10,7 +10,7 @@ const REFRESH_MS = 3_000;
 export const ActionCountContext = createContext(0);
 
 export interface Resource<T> {
-  /** The latest value. It is kept while the next one loads, and when a refresh fails. */
+  /** The latest value. It is kept while the next one loads, and when a refresh of the same query fails. */
   readonly value?: T;
   readonly problem?: string;
 }
@@ -28,7 +28,7 @@ export function useResource<Path extends keyof Reads>(
   query: QueryValues,
   { version, isChanging = () => true }: ResourceOptions<Reads[Path]> = {},
 ): Resource<Reads[Path]> {
-  const [resource, setResource] = useState<Resource<Reads[Path]>>({});
+  const [resource, setResource] = useState<Resource<Reads[Path]> & { readonly address?: string }>({});
   const actionCount = useContext(ActionCountContext);
   const latest = useRef({ query, isChanging });
   latest.current = { query, isChanging };
@@ -43,13 +43,13 @@ export function useResource<Path extends keyof Reads>(
       try {
         const value = await read(path, latest.current.query);
         if (!isCurrent) return;
-        setResource({ value });
+        setResource({ value, address });
         if (latest.current.isChanging(value)) refreshLater();
       } catch (error) {
         if (!isCurrent) return;
         const problem = error instanceof ApiError ? error.message : 'Could not load the data.';
         const isGone = error instanceof ApiError && error.status === 404;
-        setResource((before) => ({ ...(!isGone && before), problem }));
+        setResource((before) => ({ ...(!isGone && before.address === address && before), problem }));
         refreshLater();
       }
     };

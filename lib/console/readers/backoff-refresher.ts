@@ -11,9 +11,12 @@ const BACKOFF = { initialMs: 5_000, maxMs: 10_000 };
 export class BackoffRefresher {
   /** The error message of the last read, if it failed. */
   problem: string | undefined;
+  /** Whether the first read is in flight. */
+  isPending = false;
   private readonly backoff = new Backoff(BACKOFF);
   private nextAtMs = -Infinity;
   private hasData = false;
+  private hasSettled = false;
 
   constructor(private readonly clock: Clock) {}
 
@@ -30,6 +33,7 @@ export class BackoffRefresher {
   /** Never rejects. @param read returns the number of server commands used */
   async refresh(read: () => Promise<number>): Promise<number> {
     if (this.clock.now() < this.nextAtMs) return 0;
+    this.isPending = !this.hasSettled;
     try {
       const commands = await read();
       this.problem = undefined;
@@ -40,6 +44,9 @@ export class BackoffRefresher {
       this.problem = abridgeError(errorMessage(error));
       this.nextAtMs = this.clock.now() + this.backoff.nextMs();
       return 1;
+    } finally {
+      this.isPending = false;
+      this.hasSettled = true;
     }
   }
 }

@@ -7,6 +7,7 @@ import { waitersOf, type LockRows } from './lock-rows.js';
 
 const COMMANDS_PER_POLL = 3;
 const MAX_NAME_LENGTH = 200;
+const MAX_TIMED_OUT_KEYS = 3;
 
 export interface LockProblems {
   /** The steps of each cycle. */
@@ -25,6 +26,12 @@ export class ContentionReader {
     private readonly locks: Pick<LockService, 'contention'>,
     private readonly rows: LockRows,
   ) {}
+
+  /** The few keys on which most calls have timed out. */
+  get timedOutKeys(): readonly AlertItem[] {
+    const worst = this.keys.filter(({ timeouts }) => timeouts > 0).slice(0, MAX_TIMED_OUT_KEYS);
+    return worst.map(({ name, timeouts }) => ({ name, count: timeouts }));
+  }
 
   /** @returns the number of server commands used */
   async poll(): Promise<number> {

@@ -7,16 +7,13 @@ import type { SnapshotPoller } from './snapshot-poller.js';
 import { ReadLimiter } from './read-limiter.js';
 import { HttpError } from '../http/request-errors.js';
 import type { DeadLetterList, MessageList, RunDetails } from '../state.js';
-import { abridgeError, ellipsize, ellipsizeBytes } from '../display-values.js';
+import { ellipsize, ellipsizeBytes } from '../display-values.js';
 
 /** Lower than for locks, because a page of dead letters carries its payloads. */
 const MAX_IN_FLIGHT = 8;
-/** The payload and the error of a dead letter are truncated to this many characters. */
-const MAX_TEXT_LENGTH = 2_000;
 /** These keep a page of messages under 12 kB. */
 const MESSAGES_PER_PAGE = 10;
 const MAX_KEY_BYTES = 200;
-/** The payload of any other message is truncated to this size. */
 const MAX_PAYLOAD_BYTES = 750;
 
 /** Reads single runs and queue messages on demand. They are not part of the shared snapshot. */
@@ -40,6 +37,7 @@ export class DetailReader {
     throw new HttpError(404, 'This run has not started yet, or is no longer kept.');
   }
 
+  /** The payloads are complete. The queue bounds the size of a page. */
   async deadLetters(
     queue: string,
     cursor: string | undefined,
@@ -52,8 +50,8 @@ export class DetailReader {
       deliveries,
       diedMs: Math.round(this.poller.nowMs - agoMs),
       ...(key !== undefined && { key: ellipsize(key) }),
-      ...(error !== undefined && { error: abridgeError(error, MAX_TEXT_LENGTH) }),
-      ...(showsPayloads && { data: ellipsize(JSON.stringify(data), MAX_TEXT_LENGTH) }),
+      ...(error !== undefined && { error }),
+      ...(showsPayloads && { data: JSON.stringify(data) }),
     }));
     return { rows, ...(page.cursor !== undefined && { next: page.cursor }) };
   }

@@ -1,10 +1,11 @@
 /** Decides which conditions a job is in. Declared and stored jobs follow the same rules. */
 import { DEFAULT_HOLD_LIMIT_MS } from '../../core/holders/report-formats.js';
 import { intervalOf } from '../../jobs/definitions/job-plan.js';
-import type { JobState } from '../../jobs/records/state/job-state.js';
+import { keepsOverdueRuns, type JobState } from '../../jobs/records/state/job-state.js';
 import { isPostponed, runId } from '../../jobs/records/state/run-id.js';
 import { GRACE_MS } from '../../jobs/records/supervision/missed-ticks.js';
 import { refusedTicksOf } from '../../jobs/rules/blocking-rule.js';
+import { MAX_LATENESS_MS } from '../../jobs/rules/misfire-rule.js';
 import type { CronTicks } from '../../jobs/schedule/cron-ticks.js';
 import type { StoredJob } from '../../jobs/stored/stored-job.js';
 import type { JobCondition, JobTotals, RunRow } from '../state.js';
@@ -139,7 +140,7 @@ export function assess(facts: JobFacts, liveness: Liveness, atMs: number): Asses
     missed: missed.length > 0,
     hung: hung.length > 0,
     blocked: isIdle && facts.blocked !== undefined,
-    unhandled: isActive && !hasInstance,
+    unhandled: isActive && !hasInstance && !liveness.isSettling,
     overdue: isIdle && atMs - dueMs > OVERDUE_MS,
     running: running.length > 0,
     paused: isPaused,
@@ -149,6 +150,17 @@ export function assess(facts: JobFacts, liveness: Liveness, atMs: number): Asses
   };
   const conditions = JOB_CONDITIONS.filter((condition) => holds[condition]);
   return { facts, conditions, hasInstance, missed, runningCount: running.length, hung };
+}
+
+/** A one-off job has no later tick, so it keeps its time and its retry through a pause. */
+export function runsOnResume({ state: { data }, stored }: JobSource, nowMs: number): boolean {
+  if (!stored || !data.paused || !keepsOverdueRuns(data.plan)) return false;
+  return isDueNow(stored, nowMs) || data.orders.some(({ dueMs }) => dueMs <= nowMs);
+}
+
+/** Whether the time of a one-off job has passed, and its `misfire` lets it run late. */
+export function isDueNow({ nextMs = Infinity, definition }: StoredJob, nowMs: number): boolean {
+  return nextMs <= nowMs && (definition.policy.misfire !== 'skip' || nowMs - nextMs <= MAX_LATENESS_MS);
 }
 
 export function jobTotalsOf(

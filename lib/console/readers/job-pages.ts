@@ -5,6 +5,7 @@ import { LockConfigurationError } from '../../common/errors/errors.js';
 import { rulesOf } from '../../jobs/definitions/job-definition.js';
 import { cronOptionsOf, keepsHistory, type PlanSchedule } from '../../jobs/definitions/job-plan.js';
 import { storedDefinitionOf, type ScheduleOptions } from '../../jobs/stored/schedule-options.js';
+import { StoredJob } from '../../jobs/stored/stored-job.js';
 import { abridgeError, ellipsize, ellipsizeBytes, errorSummary } from '../display-values.js';
 import { HttpError } from '../http/request-errors.js';
 import type {
@@ -20,7 +21,7 @@ import type {
   ScheduleFields,
   TickPreview,
 } from '../state.js';
-import { JOB_CONDITIONS, type AssessedJob, type JobSource } from './job-health.js';
+import { isDueNow, JOB_CONDITIONS, runsOnResume, type AssessedJob, type JobSource } from './job-health.js';
 import { MAX_PENDING, type JobReader } from './job-reader.js';
 import { versionOf } from './job-version.js';
 import { bytesOf, fitted, pageOf, searched, type ListQuery } from './list-page.js';
@@ -134,18 +135,28 @@ export class JobPages {
     return data === undefined ? {} : { data };
   }
 
-  /** Validates and evaluates a schedule as `JobService.schedule` does. */
-  preview(fields: ScheduleFields): Promise<TickPreview> {
+  /**
+   * Validates a schedule as `JobService.schedule` does, and returns the ticks that it would give a job.
+   *
+   * @param name the job to edit; empty for a new one
+   */
+  preview(fields: ScheduleFields, name: string): Promise<TickPreview> {
     return this.limiter.run(async () => {
-      const { logs, times } = this.jobs;
+      const { jobs } = this;
       try {
         const options = { ...fields, handler: 'preview' } as ScheduleOptions;
-        const { schedule } = storedDefinitionOf('this job', options, times);
-        const sinceMs = Math.floor(logs.nowMs);
-        return {
-          pattern: schedule.pattern,
-          ticks: this.ticksOf({ ...schedule, isStored: true, sinceMs }, sinceMs),
-        };
+        const definition = storedDefinitionOf('this job', options, jobs.times);
+        const { schedule } = definition;
+        const { pattern } = schedule;
+        const source = await jobs.read(name);
+        const nowMs = Math.floor(jobs.logs.nowMs);
+        if (source && !source.stored)
+          return { pattern, ticks: this.ticksOf({ ...schedule, isOncePerTick: true }, nowMs) };
+        // a copy of the job's row, which is never written
+        const job = source?.stored ?? new StoredJob('preview', definition, jobs.times);
+        job.override({ ...schedule, by: 'preview' }, nowMs);
+        const ticks = this.ticksOf(job.plan, nowMs);
+        return { pattern, ticks, ...(ticks.length === 0 && { past: pastTimeOf(job, nowMs) }) };
       } catch (error) {
         if (error instanceof LockConfigurationError)
           return { ticks: [], problem: abridgeError(error.message) };
@@ -209,6 +220,7 @@ export class JobPages {
       ...(problem?.canRerun && { rerun: problem.lastAttempt ?? problem.id }),
       canTrigger: hasInstance && !hasManualOrder(state.data),
       ...(activity && { activity }),
+      ...(runsOnResume(source, this.jobs.logs.nowMs) && { runsOnResume: true as const }),
       ...(canWrite && { version: versionOf(source, this.jobs.scheduleOf(source)) }),
     };
   }
@@ -240,6 +252,12 @@ export class JobPages {
   private pointOf({ outcome, startedMs, endedMs = this.jobs.logs.nowMs }: RunRow): RunPoint {
     return [outcome, Math.max(0, Math.round(endedMs - startedMs))];
   }
+}
+
+function pastTimeOf(job: StoredJob, nowMs: number): NonNullable<TickPreview['past']> {
+  if (job.nextMs === undefined) return 'used';
+  if (!isDueNow(job, nowMs)) return 'missed';
+  return job.state === 'paused' ? 'paused' : 'due';
 }
 
 function rankOf({ conditions }: AssessedJob): number {

@@ -6,6 +6,7 @@ import { isStoppedEverywhere } from '../../jobs/records/announced-stops.js';
 import { JobLogClient } from '../../jobs/records/job-log-client.js';
 import { hasJobStore } from '../../jobs/records/job-log-store.js';
 import { jobOfRun, JobRecords } from '../../jobs/records/job-records.js';
+import { REPLICA_TTL_MS } from '../../jobs/records/state/replica-state.js';
 import { replicaName } from '../../jobs/records/state/run-id.js';
 import { CronTicks } from '../../jobs/schedule/cron-ticks.js';
 import { jobAdminOf, type JobAdmin } from '../../jobs/stored/index.js';
@@ -38,6 +39,9 @@ export class JobReader {
   readonly stored: StoredJobIndex;
   private fullReadAtMs = -Infinity;
   private readAtMs = 0;
+  private hasFailed = false;
+  /** The times of the reads before and after the latest outage. */
+  private outage = { beforeMs: 0, afterMs: -Infinity };
 
   constructor(
     private readonly access: ServerAccess,
@@ -59,10 +63,16 @@ export class JobReader {
     return hasJobStore(this.access.kind);
   }
 
+  /** After an outage or a loss of data, a missing heartbeat proves nothing until the instances have had time to send one. */
+  get isSettling(): boolean {
+    const sinceMs = Math.max(this.outage.afterMs, this.logs.replicas.loss?.atMs ?? -Infinity);
+    return this.readAtMs - sinceMs < REPLICA_TTL_MS;
+  }
+
   /** The handlers of live instances, by name. */
   get handlers(): readonly string[] {
     const { replicas } = this.logs;
-    const live = replicas.all.filter(({ replica }) => replicas.isLive(replica, this.readAtMs));
+    const live = replicas.all.filter(({ replica }) => replicas.isLive(replica, this.livenessMs));
     return [...new Set(live.flatMap(({ replica }) => replicas.labelsOf(replica, HANDLER_LABEL)))].sort();
   }
 
@@ -80,8 +90,12 @@ export class JobReader {
     if (!this.isSupported) return 0;
     const startMs = this.clock.now();
     const isFull = startMs - this.fullReadAtMs >= FULL_READ_MS;
+    const followsFailure = this.hasFailed;
+    this.hasFailed = true;
     await (isFull ? this.logs.readAll() : this.logs.readChanges());
+    this.hasFailed = false;
     if (isFull) this.fullReadAtMs = startMs;
+    if (followsFailure) this.outage = { beforeMs: this.livenessMs, afterMs: this.logs.nowMs };
     this.readAtMs = this.logs.nowMs;
     return 1;
   }
@@ -109,7 +123,10 @@ export class JobReader {
     const { rescheduledBy, previous = [] } = plan;
     const declared =
       rescheduledBy === undefined ? plan : previous.findLast((one) => !('rescheduledBy' in one));
-    return { schedule: override ?? declared ?? plan, by: override?.by };
+    return {
+      schedule: override ? { ...override, isOncePerTick: true } : (declared ?? plan),
+      by: override?.by,
+    };
   }
 
   async run(id: string, showsResult: boolean): Promise<RunDetails | undefined> {
@@ -134,13 +151,14 @@ export class JobReader {
   instancesOf({ name, stored }: JobSource): readonly string[] {
     return this.logs.replicas.withJob(
       stored ? HANDLER_LABEL + stored.definition.handler : name,
-      this.readAtMs,
+      this.livenessMs,
     );
   }
 
   livenessOf(source: JobSource): Liveness {
-    const isStopped = !source.stored && isStoppedEverywhere(source.name, this.logs.replicas, this.readAtMs);
-    return { hasInstance: this.instancesOf(source).length > 0, isStopped, isLive: this.isLive };
+    const isStopped = !source.stored && isStoppedEverywhere(source.name, this.logs.replicas, this.livenessMs);
+    const { isLive, isSettling } = this;
+    return { hasInstance: this.instancesOf(source).length > 0, isStopped, isLive, isSettling };
   }
 
   assessOne(source: JobSource): AssessedJob {
@@ -152,8 +170,9 @@ export class JobReader {
   assess(): readonly AssessedJob[] {
     const all = new Map([...this.declared].map(([name, source]) => [name, this.assessOne(source)]));
     const handlers = new Set<string | undefined>(this.handlers);
+    const { isLive, isSettling } = this;
     for (const { facts, seenMs } of this.stored.jobs) {
-      const liveness = { hasInstance: handlers.has(facts.handler), isLive: this.isLive };
+      const liveness = { hasInstance: handlers.has(facts.handler), isLive, isSettling };
       if (!all.get(facts.name)?.hasInstance) all.set(facts.name, assess(facts, liveness, seenMs));
     }
     return [...all.values()];
@@ -195,7 +214,13 @@ export class JobReader {
     return [...rows.values()].sort((a, b) => (a.replica < b.replica ? -1 : 1));
   }
 
-  private readonly isLive = (replica: string): boolean => this.logs.replicas.isLive(replica, this.readAtMs);
+  /** The time at which the heartbeats are judged. */
+  private get livenessMs(): number {
+    const { readAtMs, outage } = this;
+    return readAtMs - outage.afterMs < REPLICA_TTL_MS ? outage.beforeMs : readAtMs;
+  }
+
+  private readonly isLive = (replica: string): boolean => this.logs.replicas.isLive(replica, this.livenessMs);
 
   private jobOf(source: JobSource, length: number): JobRow {
     const { name: job, state } = source;

@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import { quote } from '../../common/errors/errors.js';
 import type { PlanSchedule } from '../../jobs/definitions/job-plan.js';
+import { patternText } from '../../jobs/definitions/pattern-text.js';
 import type { JobSource } from './job-health.js';
 
 /** Each action depends on only some of these, so a job that runs all the time can still be edited. */
@@ -59,7 +60,7 @@ function statesOf(
     definition: { value: [data, policy, overlap], change: 'it has another payload or other options' },
     schedule: {
       value: [pattern, timeZone, by, original?.pattern, original?.timeZone],
-      change: `its schedule is now ${quote(pattern)}${zone}${setter}`,
+      change: `its schedule is now ${quote(patternText(pattern))}${zone}${setter}`,
     },
     pause: { value: paused, change: paused && `${quote(paused.by)} has paused it again` },
     // a manual run that has only left the history is no change

@@ -5,7 +5,6 @@ import type { QueueService } from '../../queues/queue.service.js';
 import { KINDS } from '../../queues/queue-runtime.js';
 import { chunksOf } from '../../common/collections/chunks.js';
 import type { Clock } from '../../common/time/clock.js';
-import { HttpError } from '../http/request-errors.js';
 import { fitted, pageOf, searched, type ListQuery } from './list-page.js';
 import { QUEUE_CONDITIONS, QueueHistory } from './queue-health.js';
 import { ScanThrottle } from './scan-throttle.js';
@@ -107,13 +106,6 @@ export class QueueReader {
     return this.names.flatMap((queue) => this.rowOf(queue, nowMs) ?? []);
   }
 
-  /** @throws HttpError if the queue is unknown */
-  row(queue: string, nowMs: number): QueueListRow {
-    const row = this.rowOf(queue, nowMs);
-    if (row) return row;
-    throw new HttpError(404, 'This queue was not found. A new one appears within 30 seconds.');
-  }
-
   page({ search, condition, offset }: ListQuery<QueueCondition>, nowMs: number): ListPage<QueueListRow> {
     const rows = this.rows(nowMs).filter(({ conditions }) => !condition || conditions.includes(condition));
     const rankOf = ({ conditions: [worst = 'paused'] }: QueueListRow): number =>
@@ -146,7 +138,7 @@ export class QueueReader {
     return reads.reduce((sum, count) => sum + count, 0);
   }
 
-  private rowOf(queue: string, nowMs: number): QueueListRow | undefined {
+  rowOf(queue: string, nowMs: number): QueueListRow | undefined {
     const history = this.histories.get(queue);
     if (!history) return undefined;
     const { conditions, trend, latest } = history;

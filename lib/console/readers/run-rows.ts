@@ -13,6 +13,8 @@ export interface Liveness {
   readonly hasInstance: boolean;
   /** Whether all of those have stopped its timer. */
   readonly isStopped?: boolean;
+  /** Whether an instance may be live without a heartbeat on record. */
+  readonly isSettling?: boolean;
   isLive(replica: string): boolean;
 }
 
@@ -27,13 +29,15 @@ export function runRowsOf({ data }: JobState, liveness: Liveness): RunRow[] {
   const lastByTick = new Map(
     runs.toSorted((a, b) => a.attempt - b.attempt).map(({ id }) => [firstAttemptId(id), id]),
   );
-  const acceptsRerun = liveness.hasInstance && !hasManualOrder(data) && !runs.some(({ shards }) => shards);
+  const acceptsRerun = liveness.hasInstance && !hasManualOrder(data);
+  const isSharded = runs.some(({ shards }) => shards);
   return runs.map((run): RunRow => {
     const row = runRowOf(plan?.job ?? '', run, liveness);
     if (run.outcome === undefined || run.outcome === 'done' || run.resolvedBy !== undefined) return row;
     const tick = firstAttemptId(run.id);
     const nextAttempt = openByTick.get(tick);
     if (nextAttempt !== undefined) return { ...row, nextAttempt };
+    if (isSharded) return { ...row, isSharded };
     if (!acceptsRerun || succeeded.has(tick) || isPostponed(run)) return row;
     const lastAttempt = lastByTick.get(tick) ?? run.id;
     return { ...row, canRerun: true, ...(lastAttempt !== run.id && { lastAttempt }) };

@@ -51,11 +51,11 @@ export type ConsoleAction =
       readonly id: string;
     }
   | {
-      readonly type: 'redrive-queue' | 'pause-queue' | 'resume-queue';
+      readonly type: 'redrive-queue' | 'purge-queue' | 'purge-dead-letters' | 'pause-queue' | 'resume-queue';
       readonly queue: string;
-      /** A redrive moves at most this many. */
+      /** A redrive or purge takes at most this many messages. */
       readonly max?: number | undefined;
-      /** A redrive moves only those that were dead letters at this time. */
+      /** Of the dead letters, it takes only those that had failed by this time. */
       readonly untilMs?: number | undefined;
     };
 
@@ -67,6 +67,8 @@ export interface ConsoleAnswer {
   readonly isUnchanged?: true;
   /** Set if nothing was done, because the target is no longer what the operator saw. */
   readonly isOutdated?: true;
+  /** Set if the lock server did not confirm the action, or an item of a selection, which may still have taken effect. */
+  readonly isUnknown?: true;
   /** The id of the run that it has requested. */
   readonly run?: string;
   /** For a selection: the message of each item on which it had no effect. */

@@ -51,6 +51,8 @@ export interface JobListRow extends Pick<
   readonly canTrigger: boolean;
   /** Set if a triggered run may do the same work twice. */
   readonly activity?: 'pending' | 'running';
+  /** Set for a paused one-off job whose time has passed. */
+  readonly runsOnResume?: true;
   /** Identifies this state of the job in an action. Sent only to users with write access. */
   readonly version?: string;
 }
@@ -117,11 +119,13 @@ export interface JobPayload {
   readonly data?: string;
 }
 
-/** `GET ticks?cron=…&timeZone=…`, or with `every` or `at`, which requires write access. */
+/** `GET ticks?cron=…&timeZone=…`, or with `every` or `at`, which requires write access. `job` names the job to edit. */
 export interface TickPreview {
   /** The stored form of the schedule; undefined if it is invalid. */
   readonly pattern?: string;
   readonly ticks: readonly number[];
+  /** Set for a time in the past: the job runs at once or after its pause, has had that time, or would miss it. */
+  readonly past?: 'due' | 'paused' | 'used' | 'missed';
   /** Why it is invalid. */
   readonly problem?: string;
 }
@@ -148,6 +152,8 @@ export interface RunRow {
   readonly nextAttempt?: string;
   /** Set if the tick has not succeeded, has no open attempt, and a live instance can run it. */
   readonly canRerun?: true;
+  /** Set instead of `canRerun` for a sharded job, whose ticks cannot be rerun. */
+  readonly isSharded?: true;
   /** With `canRerun`: the id of the tick's last attempt, if that is another run. */
   readonly lastAttempt?: string;
   /** The JSON that the job returned. Sent only to users with write access, and shortened in lists. */

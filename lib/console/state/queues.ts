@@ -56,7 +56,7 @@ export interface DeadLetterRow {
   readonly deliveries: number;
   readonly diedMs: number;
   readonly error?: string;
-  /** The beginning of the payload's JSON. Sent only to users with write access. */
+  /** The payload's JSON. Sent only to users with write access. */
   readonly data?: string;
 }
 

@@ -56,6 +56,8 @@ export interface ConsoleSummary extends Pick<
   readonly isCounting?: true;
   /** The lock prefix, if a standalone console finds nothing under it. It may not be the application's prefix. */
   readonly emptyPrefix?: string;
+  /** The few keys on which most calls have timed out in the last hour; undefined if none. */
+  readonly timedOutKeys?: readonly AlertItem[];
   /** Undefined if the backend keeps no job records. */
   readonly jobTotals?: JobTotals;
   /** Undefined if there are no queues. */

@@ -1,7 +1,7 @@
 /** Runs backend calls with a timeout and classifies each outcome as success, denial or unknown. */
-import { BackendError, type Certainty } from '../../spi/backend-error.js';
+import { BackendError, isDenied, type Certainty } from '../../spi/backend-error.js';
 import type { Clock } from '../../common/time/clock.js';
-import { show } from '../../common/errors/errors.js';
+import { LockUnavailableError, show } from '../../common/errors/errors.js';
 import { TimeoutQueue } from '../../common/time/timeout-queue.js';
 import { setResponseTimer } from '../../common/time/timeouts.js';
 
@@ -134,4 +134,11 @@ function textOf(reason: unknown): string {
   } catch {
     return show(reason);
   }
+}
+
+/** Whether a call that has thrown this error may still have taken effect on the server. */
+export function isOutcomeUnknown(error: unknown): boolean {
+  if (!(error instanceof LockUnavailableError) || isDenied(error.cause)) return false;
+  // A failure to connect is `unknown` so that it is retried, but no request was sent.
+  return !(error.cause instanceof BackendError && error.cause.code === 'BACKEND_UNREACHABLE');
 }

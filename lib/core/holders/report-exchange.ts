@@ -14,7 +14,7 @@ const MAX_REPORTS = 1_000;
 /** Fewer refusals in a row may be part of a failover. */
 const REFUSALS_BEFORE_WARNING = 3;
 
-export type TopicName = 'holders' | 'wanted' | 'contention' | 'evictions' | 'timeouts';
+export type TopicName = 'holders' | 'wanted' | 'contention' | 'evictions' | 'timeouts' | 'queue-rules';
 
 export interface Received<T> {
   readonly body: T;

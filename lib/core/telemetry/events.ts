@@ -170,7 +170,8 @@ export type LockEvent =
       readonly action: string;
       /** The key, group, job, run or queue. */
       readonly subject: string;
-      readonly done: boolean;
+      /** Undefined if the outcome is unknown. */
+      readonly done: boolean | undefined;
       /** A description of the result. */
       readonly says: string;
     }

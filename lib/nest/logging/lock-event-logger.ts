@@ -100,7 +100,9 @@ export class LockEventLogger implements EventLog {
       case 'job-failed':
         return this.jobs.add(event);
       case 'steered':
-        return this.logger.log(`Console user ${quote(event.by)} performed ${event.action}: ${event.says}`);
+        return this.logger.log(
+          `Console user ${quote(event.by)} ${event.done === undefined ? 'attempted' : 'performed'} ${event.action}: ${event.says}`,
+        );
       case 'message-dead':
       case 'message-lost':
       case 'message-held-long':

@@ -1,8 +1,8 @@
 /** Shares the `timeout` of `@Consumes` handlers with the console, which does not call a handler stuck within it. */
 import type { Clock, Timer } from '../../common/time/clock.js';
-import { ReportExchange } from '../../core/holders/report-exchange.js';
 import { parseTimeouts } from '../../core/holders/report-formats.js';
 import type { ServerAccess } from '../../core/server/server-access.js';
+import { queueReports } from '../queue-reports.js';
 
 /** A handler is stuck after this time if other messages wait for it, so a shorter timeout needs no report. */
 export const STUCK_HANDLER_MS = 30_000;
@@ -14,12 +14,14 @@ export class HandlerTimeouts {
   private readonly own = new Map<string, number>();
   private running = 0;
   private timer: Timer | undefined;
-  private exchange: ReportExchange | undefined;
+  private readonly open: ReturnType<typeof queueReports>;
 
   constructor(
-    private readonly server: ServerAccess,
+    server: ServerAccess,
     private readonly clock: Clock,
-  ) {}
+  ) {
+    this.open = queueReports(server, clock);
+  }
 
   /** Reports the timeout if handlers are still running in a while. */
   async watch(queue: string, timeoutMs: number, handling: Promise<boolean>): Promise<void> {
@@ -43,12 +45,5 @@ export class HandlerTimeouts {
     this.timer = undefined;
     const entries = [...this.own].map(([queue, timeoutMs]) => ({ queue, timeoutMs }));
     await (await this.open())?.write('timeouts', entries, Math.ceil(Math.max(...this.own.values())));
-  }
-
-  private async open(): Promise<ReportExchange | undefined> {
-    const { server, clock } = this;
-    const link = await server.link('Queues', ['memory', 'redis', 'postgres', 'mysql']).catch(() => undefined);
-    return (this.exchange ??=
-      link && new ReportExchange({ link: () => link }, clock, server.settings.prefix));
   }
 }

@@ -6,6 +6,7 @@ import { QueueModule } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
 import { Customers } from './customers.service.js';
 import { Jobs } from './jobs.service.js';
+import { Statements } from './statements.service.js';
 
 export interface ShopOptions {
   readonly name: string;
@@ -30,7 +31,7 @@ export class ShopModule {
         // No authentication, because the sample listens on loopback only. In a real application, set `guards`.
         LockConsoleModule.forRoot({ title: 'sample shop', open: true, write: true }),
       ],
-      providers: [Jobs, Customers],
+      providers: [Jobs, Statements, Customers],
     };
   }
 }

@@ -4,6 +4,7 @@ import { useContext, useEffect, useRef, useState } from 'preact/hooks';
 import type { ConsoleAction, ConsoleAnswer } from '../../state.js';
 import { act } from '../api.js';
 import { confirmationOf } from '../confirmations.js';
+import { keepFocusNear } from '../focus.js';
 import { number } from '../format.js';
 import { itemLink } from '../route.js';
 import { StaleContext } from '../stale-context.js';
@@ -22,12 +23,13 @@ export const DialogContext = createContext<DialogHost>({
   onClose: () => undefined,
 });
 
-/** Decided on stale data, these could run a job twice or delete one that is in use. */
+/** Decided on stale data, these could run a job twice or delete what is in use. */
 const NEEDS_CURRENT_DATA: ReadonlySet<ConsoleAction['type']> = new Set([
   'trigger-job',
   'rerun-tick',
   'rerun-ticks',
   'delete-job',
+  'purge-queue',
 ]);
 
 const MAX_FAILURES = 20;
@@ -57,7 +59,10 @@ export function DialogButton({
       class="step"
       disabled={isDisabled}
       aria-label={target === undefined ? undefined : `${label}: ${target}`}
-      onClick={() => open(dialog)}
+      onClick={({ currentTarget }) => {
+        keepFocusNear(currentTarget);
+        open(dialog);
+      }}
     >
       {label}
     </button>
@@ -68,9 +73,12 @@ export function ActionButton({
   action,
   warning,
   subject,
+  description,
   ...button
-}: ButtonProps & Pick<DialogProps, 'action' | 'warning' | 'subject'>): JSX.Element {
-  const dialog = <ActionDialog action={action} warning={warning} subject={subject} />;
+}: ButtonProps & Pick<DialogProps, 'action' | 'warning' | 'subject' | 'description'>): JSX.Element {
+  const dialog = (
+    <ActionDialog action={action} warning={warning} subject={subject} description={description} />
+  );
   return <DialogButton {...button} dialog={dialog} isDisabled={useIsBlocked(action)} />;
 }
 
@@ -81,10 +89,10 @@ function Answer({
   readonly action: ConsoleAction;
   readonly answer: ConsoleAnswer;
 }): JSX.Element {
-  const { done, isUnchanged, says, run, failures = [] } = answer;
+  const { done, isUnchanged, isUnknown, says, run, failures = [] } = answer;
   return (
     <>
-      <p class={`answer ${isUnchanged ? 'unchanged' : done ? 'good' : 'bad'}`}>{says}</p>
+      <p class={`answer ${isUnchanged || isUnknown ? 'unchanged' : done ? 'good' : 'bad'}`}>{says}</p>
       {answer.isOutdated && <p>Close this dialog to see the current state.</p>}
       {failures.length > 0 && (
         <ul class="failures">
@@ -109,6 +117,8 @@ interface DialogProps {
   readonly isValid?: boolean;
   /** Replaces the target that the action names. */
   readonly subject?: string | undefined;
+  /** Replaces the usual description of its effect. */
+  readonly description?: string | undefined;
   /** Sends the action in several requests. */
   readonly perform?: () => Promise<ConsoleAnswer>;
 }
@@ -158,7 +168,7 @@ export function ActionDialog(props: DialogProps): JSX.Element {
         <h2 id="step-title">{title}</h2>
         <p class="what">{action.type !== 'create-job' && <Text text={subject ?? target} limit={200} />}</p>
         <p id="step-says" hidden={isFinished}>
-          {description}
+          {props.description ?? description}
           {warning !== undefined && <strong class="warning">{warning}</strong>}
         </p>
         {!isFinished && children}

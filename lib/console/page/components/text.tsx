@@ -33,12 +33,14 @@ export function TextLink({ text, href }: { readonly text: string; readonly href:
 export function Text({ text, limit = LIMIT, tail }: TextProps): JSX.Element {
   const [isExpanded, setExpanded] = useState(false);
   if (text.length <= limit) return <bdi class="text">{text}</bdi>;
+  // The server marks a text that it has shortened with an ellipsis.
+  const offer = /…$| … /.test(text) ? 'Show more' : 'Show full text';
   return (
     <button
       type="button"
       class="text cut"
       aria-expanded={isExpanded}
-      title={isExpanded ? 'Show less' : 'Show full text'}
+      title={isExpanded ? 'Show less' : offer}
       onClick={() => setExpanded(!isExpanded)}
     >
       <bdi>{isExpanded ? text : shortened(text, limit, tail)}</bdi>

@@ -9,7 +9,7 @@ import { Text } from '../components/text.js';
 import { TRIGGER_WARNINGS } from '../confirmations.js';
 import { tickTime } from '../format.js';
 import { JOB_LABELS } from '../labels.js';
-import { describeSchedule } from '../schedule.js';
+import { describeSchedule, isCron } from '../schedule.js';
 
 type Job = Omit<JobListRow, 'history'>;
 
@@ -18,7 +18,11 @@ export function Schedule({ pattern, timeZone }: Pick<JobRow, 'pattern' | 'timeZo
   const words = useMemo(() => describeSchedule(pattern), [pattern]);
   return (
     <>
-      {words === undefined ? <Text text={pattern} limit={40} /> : <span title={pattern}>{words}</span>}
+      {words === undefined ? (
+        <Text text={pattern} limit={40} />
+      ) : (
+        <span title={isCron(pattern) ? pattern : undefined}>{words}</span>
+      )}
       {timeZone !== undefined && <Text text={`, ${timeZone}`} limit={40} />}
     </>
   );
@@ -89,11 +93,18 @@ export function JobActions(row: Job): JSX.Element {
           target={job}
         />
       )}
-      {isPaused(row) && (
-        <ActionButton action={{ type: 'resume-job', job, version }} label="Resume…" target={job} />
-      )}
-      {canPause(row) && (
-        <ActionButton action={{ type: 'pause-job', job, version }} label="Pause…" target={job} />
+      {/* one element for both, so that it keeps the focus */}
+      {isPaused(row) ? (
+        <ActionButton
+          action={{ type: 'resume-job', job, version }}
+          description={row.runsOnResume && 'The time of this one-off job has passed, so it runs now.'}
+          label="Resume…"
+          target={job}
+        />
+      ) : (
+        canPause(row) && (
+          <ActionButton action={{ type: 'pause-job', job, version }} label="Pause…" target={job} />
+        )
       )}
     </>
   );

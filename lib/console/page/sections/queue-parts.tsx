@@ -56,6 +56,22 @@ export function QueueActions({ queue, dead, paused, countedMs }: QueueListRow): 
   );
 }
 
+export function PurgeActions({ queue, waiting, delayed, dead, countedMs }: QueueListRow): JSX.Element {
+  const max = waiting + delayed;
+  return (
+    <>
+      {max > 0 && <ActionButton action={{ type: 'purge-queue', queue, max }} label="Purge…" target={queue} />}
+      {dead > 0 && (
+        <ActionButton
+          action={{ type: 'purge-dead-letters', queue, max: dead, untilMs: countedMs }}
+          label="Purge dead letters…"
+          target={queue}
+        />
+      )}
+    </>
+  );
+}
+
 interface RejectProps {
   readonly queue: string;
   readonly id: string;

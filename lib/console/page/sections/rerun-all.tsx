@@ -11,7 +11,7 @@ import type { Resource } from '../use-resource.js';
 /** The most that one action accepts. */
 const RUNS_PER_REQUEST = 100;
 
-/** Stops at the first request that fails as a whole, because the next would fail too. */
+/** Stops at the first request that fails as a whole or meets an outage, because the next would fail too. */
 async function rerun(runs: readonly string[], onProgress: (sent: number) => void): Promise<ConsoleAnswer> {
   const failures: string[] = [];
   let requested = 0;
@@ -19,11 +19,11 @@ async function rerun(runs: readonly string[], onProgress: (sent: number) => void
     onProgress(sent);
     const batch = runs.slice(sent, sent + RUNS_PER_REQUEST);
     const answer = await act({ type: 'rerun-ticks', runs: batch, ifLast: true });
-    if (!answer.done && !answer.failures) {
-      const says = `Stopped after ${number(requested)} of ${count(runs.length, 'run')}. ${answer.says}`;
-      return { done: false, says, failures };
-    }
     failures.push(...(answer.failures ?? []));
+    if (answer.isUnknown || (!answer.done && !answer.failures)) {
+      const says = `Stopped after ${number(requested)} of ${count(runs.length, 'run')}. ${answer.says}`;
+      return { ...answer, says, failures };
+    }
     requested += batch.length - (answer.failures?.length ?? 0);
   }
   const part = failures.length > 0 ? `${number(requested)} of ` : '';

@@ -20,6 +20,9 @@ export function RunActions({ run }: { readonly run: RunRow }): JSX.Element {
           target={id}
         />
       )}
+      {run.isSharded && outcome !== 'skipped' && (
+        <small>No rerun: the shards are spread over instances. Run the job to cover them all.</small>
+      )}
       {outcome === 'running' && cancelledBy === undefined && (
         <ActionButton action={{ type: 'cancel-run', run: id }} label="Cancel…" target={id} />
       )}

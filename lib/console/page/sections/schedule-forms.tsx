@@ -16,12 +16,18 @@ const KINDS = {
   every: { name: 'Interval', example: 'e.g. 15m' },
   at: { name: 'One time', example: 'e.g. 2030-01-31T09:00:00+01:00' },
 } as const;
+const PAST_TIMES = {
+  due: 'This time has passed, so the job runs at once.',
+  paused: 'This time has passed, so the job runs as soon as it is resumed.',
+  used: 'The job has already had this time, so saving it starts no run. Choose another time, or use Run.',
+  missed: 'This time is over 5 min ago, and the job skips late runs, so it will be reported as missed.',
+} as const;
 const RECURRING_KINDS = ['cron', 'every'] as const;
 const ALL_KINDS = [...RECURRING_KINDS, 'at'] as const;
 
 /** The server evaluates the schedule, so that the preview is what will run. Undefined until it has. */
-function usePreview(fields: ScheduleFields): TickPreview | undefined {
-  const key = JSON.stringify(fields);
+function usePreview(fields: ScheduleFields, job: string | undefined): TickPreview | undefined {
+  const key = JSON.stringify({ ...fields, job });
   const [result, setResult] = useState<{ readonly key: string; readonly preview: TickPreview }>();
   useEffect(() => {
     const query = JSON.parse(key) as Record<string, string>;
@@ -60,9 +66,7 @@ function Preview({
             <Schedule pattern={preview.pattern} />
           </strong>
           <Ticks ticks={preview.ticks} zone={zone} />
-          {preview.ticks.length === 0 && (
-            <p class="warning">This time has passed, so the job runs at once.</p>
-          )}
+          {preview.past && <p class="warning">{PAST_TIMES[preview.past]}</p>}
         </>
       )}
     </div>
@@ -135,7 +139,8 @@ interface ScheduleForm {
 }
 
 /** A cron expression is always sent with its zone, so that the preview and the job cannot use different defaults. */
-function useScheduleForm(kinds: readonly ScheduleKind[], pattern = '', zone = VIEWER_ZONE): ScheduleForm {
+function useScheduleForm(kinds: readonly ScheduleKind[], edited?: JobDetails): ScheduleForm {
+  const { job, pattern = '', zone = VIEWER_ZONE } = edited ?? {};
   const initial = inputOfPattern(pattern);
   const [kind, setKind] = useState(kinds.includes(initial.kind) ? initial.kind : 'cron');
   const [values, setValues] = useState({ cron: '', every: '', at: '', [initial.kind]: initial.text });
@@ -144,7 +149,7 @@ function useScheduleForm(kinds: readonly ScheduleKind[], pattern = '', zone = VI
     [kind]: values[kind].trim(),
     ...(kind === 'cron' && { timeZone: timeZone.trim() }),
   };
-  const preview = usePreview(fields);
+  const preview = usePreview(fields, job);
   const inputs = (
     <>
       <div class="kinds" role="radiogroup" aria-label="Kind of schedule">
@@ -169,9 +174,10 @@ function useScheduleForm(kinds: readonly ScheduleKind[], pattern = '', zone = VI
 }
 
 /** Only a stored job can be given a single time. */
-export function EditSchedule({ job, version, handler, pattern, zone }: JobDetails): JSX.Element {
+export function EditSchedule(details: JobDetails): JSX.Element {
+  const { job, version, handler } = details;
   const kinds = handler === undefined ? RECURRING_KINDS : ALL_KINDS;
-  const { fields, isValid, inputs } = useScheduleForm(kinds, pattern, zone);
+  const { fields, isValid, inputs } = useScheduleForm(kinds, details);
   return (
     <ActionDialog action={{ type: 'reschedule-job', job, version, ...fields }} isValid={isValid}>
       <div class="fields">{inputs}</div>

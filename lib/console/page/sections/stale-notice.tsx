@@ -4,7 +4,7 @@ import { Ago } from '../components/clock.js';
 
 interface NoticeProps {
   readonly reason: string;
-  readonly sinceMs: number | undefined;
+  readonly sinceMs: number;
 }
 
 export function StaleNotice({ reason, sinceMs }: NoticeProps): JSX.Element {
@@ -14,13 +14,7 @@ export function StaleNotice({ reason, sinceMs }: NoticeProps): JSX.Element {
         <h2 id="stale-title">This data is stale</h2>
       </div>
       <p>
-        {reason}{' '}
-        {sinceMs !== undefined && (
-          <>
-            Last updated <Ago atMs={sinceMs} />.{' '}
-          </>
-        )}
-        Jobs may have run in the meantime.
+        {reason} Last updated <Ago atMs={sinceMs} />. Jobs may have run in the meantime.
       </p>
     </section>
   );

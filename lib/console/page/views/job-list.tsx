@@ -44,6 +44,7 @@ function SelectionBar({ rows, selected, onChange }: SelectionProps): JSX.Element
   const runs = chosen.flatMap(({ rerun }) => rerun ?? []);
   const active = chosen.filter(canPause);
   const paused = chosen.filter(isPaused);
+  const overdue = paused.filter(({ runsOnResume }) => runsOnResume).length;
   return (
     <div class="selection">
       <label>
@@ -71,6 +72,9 @@ function SelectionBar({ rows, selected, onChange }: SelectionProps): JSX.Element
         {paused.length > 0 && (
           <ActionButton
             action={{ type: 'resume-jobs', ...selectionOf(paused) }}
+            warning={
+              overdue > 0 ? `${count(overdue, 'one-off job')} whose time has passed will run now.` : undefined
+            }
             label={`Resume ${number(paused.length)}…`}
           />
         )}

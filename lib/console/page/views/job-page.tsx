@@ -8,6 +8,7 @@ import { Replica } from '../components/replica-badges.js';
 import { RunChart } from '../components/run-chart.js';
 import { Fact, LoadStatus, Section, View } from '../components/section.js';
 import { ErrorText, Text } from '../components/text.js';
+import { DELETE_WARNING } from '../confirmations.js';
 import { count, dateTime, duration, exactDuration, number } from '../format.js';
 import { outcomeLabel } from '../outcomes.js';
 import { itemLink, listLink, type Route } from '../route.js';
@@ -219,6 +220,7 @@ export function JobPage({ route }: ViewProps): JSX.Element {
       {details.canDelete && (
         <ActionButton
           action={{ type: 'delete-job', job: name, version: details.version }}
+          warning={details.conditions.includes('running') ? DELETE_WARNING : undefined}
           label="Delete…"
           target={name}
         />

@@ -4,6 +4,7 @@ import type { ConsoleSummary, JobCondition, JobTotals } from '../../state.js';
 import { CountAge } from '../components/clock.js';
 import { Figure, MessageCounts } from '../components/figures.js';
 import { Section } from '../components/section.js';
+import { TextLink } from '../components/text.js';
 import { count } from '../format.js';
 import { JOB_LABELS, QUEUE_LABELS } from '../labels.js';
 import { listLink } from '../route.js';
@@ -47,7 +48,7 @@ function Jobs({
 }
 
 export function Overview({ summary }: ViewProps): JSX.Element {
-  const { jobTotals, queueTotals, instanceTotals, locks, servers, atMs } = summary;
+  const { jobTotals, queueTotals, instanceTotals, locks, timedOutKeys, servers, atMs } = summary;
   const { alive, lost, versions } = instanceTotals;
   return (
     <>
@@ -91,6 +92,16 @@ export function Overview({ summary }: ViewProps): JSX.Element {
             href={listLink('locks', { show: 'contended' })}
           />
         </span>
+        {timedOutKeys && (
+          <ul class="timeouts" aria-label="Timeouts">
+            {timedOutKeys.map(({ name, count: calls = 0 }) => (
+              <li key={name}>
+                <TextLink text={name} href={listLink('locks', { search: name })} />{' '}
+                <small>{count(calls, 'call')} timed out in the last hour</small>
+              </li>
+            ))}
+          </ul>
+        )}
       </Section>
       {alive + lost > 0 && (
         <Section id="instances" title="Instances" href={listLink('instances')}>

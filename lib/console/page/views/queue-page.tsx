@@ -8,7 +8,14 @@ import { LoadStatus, Section, View } from '../components/section.js';
 import { Text } from '../components/text.js';
 import { itemLink } from '../route.js';
 import { Messages } from '../sections/messages.js';
-import { Oldest, QueueActions, QueueConditions, RejectButton, Trend } from '../sections/queue-parts.js';
+import {
+  Oldest,
+  PurgeActions,
+  QueueActions,
+  QueueConditions,
+  RejectButton,
+  Trend,
+} from '../sections/queue-parts.js';
 import { useResource } from '../use-resource.js';
 import type { ViewProps } from './view-props.js';
 
@@ -54,7 +61,14 @@ export function QueuePage({ route }: ViewProps): JSX.Element {
     <View
       title={<Text text={name} limit={200} />}
       summary={row && <QueueConditions {...row} />}
-      actions={row && <QueueActions {...row} />}
+      actions={
+        row && (
+          <>
+            <QueueActions {...row} />
+            <PurgeActions {...row} />
+          </>
+        )
+      }
     >
       <LoadStatus of={resource} />
       {row && (
