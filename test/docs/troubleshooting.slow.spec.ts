@@ -42,11 +42,11 @@ test('every message of docs/reference/troubleshooting.md occurs in the library',
   const index = page.slice(page.indexOf('## Errors and messages'));
   const entries = captures(index, /^(- .*)/gm);
   // An entry has a code, its messages and an optional explanation. One without a code has its messages, an optional
-  // server, and after a colon the remedy.
+  // server, and after a colon the remedy, unless the messages state it.
   const quoted = entries.flatMap((entry) =>
     /^- `[A-Z_]+`/.test(entry)
       ? captures(entry, /^- `[A-Z_]+`: ((?:`[^`]+`(?:, )?)+)\./g)
-      : captures(entry, /^- ((?:`[^`]+`(?:, )?)+)(?: \(\w+\))?: \S/g),
+      : captures(entry, /^- ((?:`[^`]+`(?:, )?)+)(?: \(\w+\))?(?:: \S|\.$)/g),
   );
   expect(quoted).toHaveLength(entries.length);
   const messages = quoted.flatMap((list) => captures(list, /`([^`]+)`/g));
