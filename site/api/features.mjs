@@ -22,7 +22,7 @@ export const FEATURES = [
   ofRoot(
     'setup',
     'Module setup',
-    'getting-started',
+    'guides/getting-started',
     /^module\/(?!inventory)|^core\/input\/settings|^common\/(clock|duration)/,
   ),
   LOCKS,

@@ -87,6 +87,7 @@ const PROBLEMS = {
   'docs/reference/upgrading': ['zero downtime deploy'],
   'docs/reference/capacity': ['too many connections'],
   'docs/reference/console': ['admin dashboard UI'],
+  'docs/reference/error-trackers': ['sentry'],
 };
 
 /** Other queries, with the page that must be first. */

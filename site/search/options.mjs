@@ -18,10 +18,16 @@ function boostDocument(id, term) {
   // "redis" or "migration" is more often a topic than the function of that name.
   if (/^=[a-z]+$/.test(term)) return 0.003;
   if (term.startsWith('=')) return 1;
-  if (/^\/docs\/(guides\/|getting-started)/.test(id)) return 1;
-  if (/^\/(#|docs\/(backends|operations)\/)/.test(id)) return 0.4;
-  if (/^\/docs\/(reference|rare-cases)\//.test(id)) return 0.28;
-  if (/^\/(sample\/|docs\/benchmarks)/.test(id)) return 0.15;
+  const [, folder, page] = /^\/docs\/([\w-]+)\/([\w-]+)/.exec(id) ?? [];
+  // The pages that solve a task come first, then those about operations, then the details.
+  const task = /^(bullmq|microservices|queues|recipes|scripts|sharding|stored-jobs|switching)$/;
+  const operations =
+    /^(capacity|console|error-trackers|known-issues|metrics|production|troubleshooting|upgrading)$/;
+  if (id.startsWith('/#') || folder === 'backends') return 0.4;
+  if (id.startsWith('/sample/') || (folder === 'reference' && page === 'benchmarks')) return 0.15;
+  if (folder === 'rare-cases' || page === 'guarantees') return 0.28;
+  if (folder === 'guides') return operations.test(page) ? 0.4 : 1;
+  if (folder === 'reference') return task.test(page) ? 1 : operations.test(page) ? 0.4 : 0.28;
   return 0.08;
 }
 
