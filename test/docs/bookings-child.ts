@@ -11,9 +11,18 @@ const url = process.env['DATABASE_URL'] ?? '';
 const pool = new pg.Pool({ connectionString: url });
 const keyOf = (seat: string): string => `seat:${seat.toLowerCase()}`;
 
+interface Seat {
+  readonly id: string;
+  readonly isSold: boolean;
+}
+
+async function loadSeat(id: string): Promise<Seat> {
+  const { rowCount } = await pool.query('SELECT FROM sold WHERE seat = lower($1)', [id]);
+  return { id, isSold: Boolean(rowCount) };
+}
+
 async function checkFree(seat: string): Promise<string> {
-  const { rowCount } = await pool.query('SELECT FROM sold WHERE seat = lower($1)', [seat]);
-  if (rowCount) throw new ConflictException();
+  if ((await loadSeat(seat)).isSold) throw new ConflictException();
   return seat;
 }
 
@@ -44,6 +53,20 @@ class Bookings {
   @Locked(keyOf)
   async pipe(@Body('seat', { transform: checkFree }) seat: string): Promise<void> {
     await sell(seat);
+  }
+
+  @Post('no-wait')
+  @Locked(keyOf, { wait: 0 })
+  async noWait(@Body('seat') seat: string): Promise<void> {
+    await sell(await checkFree(seat));
+  }
+
+  /** Checks inside the lock, but on an entity that the pipe has loaded before it. */
+  @Post('stale-entity')
+  @Locked('seat:<seat.id>')
+  async staleEntity(@Body('seat', { transform: loadSeat }) seat: Seat): Promise<void> {
+    if (seat.isSold) throw new ConflictException();
+    await sell(seat.id);
   }
 
   /** Adds one to a count that the pipe has read before the lock. */

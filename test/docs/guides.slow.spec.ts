@@ -2,6 +2,8 @@
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { LockService, memory, type Lease } from 'nestjs-interlock';
+import pg from 'pg';
 import { WebSocketServer } from 'ws';
 import { freePort } from '../support/network/ports.js';
 import { CompiledLibrary } from '../support/processes/compiled-library.js';
@@ -9,11 +11,17 @@ import { PostgresServer } from '../support/servers/postgres-server.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until, untilReady } from '../support/until.js';
 import { GuideProject, type Program } from './guide-project.js';
+import { importCode } from './import-snippet.js';
 import { blocksOf, guides, root, sectionOf, textOf } from './pages.js';
 
 interface Instance extends Program {
   readonly url: string;
   readonly metricsUrl: string;
+}
+
+interface OrderTable {
+  read(id: number, lease: Lease): Promise<string>;
+  write(id: number, state: string, lease: Lease): Promise<void>;
 }
 
 const SETUP = 'docs/guides/getting-started.md';
@@ -24,6 +32,13 @@ const RACING_MODULES = /(webhooks|checkout|stock)\.module/;
 const VITEST_CONFIG = `export default {
   test: { server: { deps: { external: [/library-/] } }, isolate: false, maxWorkers: 1, testTimeout: 60_000, hookTimeout: 60_000 },
 };`;
+
+/** The entry point that `nest new` generates, which the guides leave as it is. */
+const MAIN = `import { NestFactory } from '@nestjs/core';
+import { AppModule } from './app.module.js';
+
+const app = await NestFactory.create(AppModule);
+await app.listen(process.env.PORT ?? 3000);`;
 
 const project = new GuideProject([SETUP, ...guides()]);
 let library: CompiledLibrary;
@@ -45,10 +60,7 @@ function withModules(rootModule: string, paths: readonly string[]): string {
 
 function addApplication(name: string, paths: readonly string[], rootModule = ''): void {
   project.write(`src/${name}.app.ts`, withModules(rootModule, paths));
-  project.write(
-    `src/${name}.ts`,
-    project.files.get('src/main.ts')?.replace('app.module', `${name}.app`) ?? '',
-  );
+  project.write(`src/${name}.ts`, MAIN.replace('app.module', `${name}.app`));
 }
 
 /** Copies a module without this package's decorators, and returns the path of the copy. */
@@ -245,7 +257,30 @@ test('scripts: a second run is refused, and both exit', async () => {
   expect([await first.exitCode, linesOf(first, 'Reindexing')]).toEqual([0, ['Reindexing']]);
 });
 
-test('testing and fencing tokens: their tests pass under Vitest', async () => {
+test('fencing token: the table rejects the write of a stale holder', async () => {
+  const { OrderTable } = await importCode<{ OrderTable: new (pool: pg.Pool) => OrderTable }>(
+    'order-table',
+    project.files.get('src/order-table.ts') ?? '',
+  );
+  const pool = new pg.Pool({ connectionString: postgres.url });
+  const orders = new OrderTable(pool);
+  const locks = new LockService(memory());
+  try {
+    await pool.query(`INSERT INTO orders VALUES (7, 'new')`);
+    const stale = await locks.acquire('order:7');
+    await locks.forceRelease('order:7'); // simulates a pause longer than the TTL
+    const next = await locks.acquire('order:7');
+
+    expect(await orders.read(7, next)).toBe('new');
+    await expect(orders.write(7, 'cancelled', stale)).rejects.toThrow('was not written');
+    await orders.write(7, 'shipped', next);
+    expect(await orders.read(7, next)).toBe('shipped');
+  } finally {
+    await Promise.all([locks.stop(), pool.end()]);
+  }
+});
+
+test('the tests that the guides show pass under Vitest', async () => {
   project.write('vitest.config.mjs', VITEST_CONFIG);
   const vitest = project.start([join(root, 'test/companions/node_modules/vitest/vitest.mjs'), 'run'], env);
   await vitest.exitCode;

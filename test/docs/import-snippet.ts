@@ -2,15 +2,16 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { blocksOf, guides, root, sectionOf } from './pages.js';
 
-/** Imports the first snippet of a guide's section, as it is printed or after an `edit`. */
+/** Imports a snippet of a guide's section, by default the first, as it is printed or after an `edit`. */
 export async function importSnippet<Exports>(
   guide: string,
   heading: string,
   edit = (code: string) => code,
+  index = 0,
 ): Promise<Exports> {
   const page = guides().find((one) => one.endsWith(`/${guide}.md`));
   if (page === undefined) throw new Error(`No guide is named ${guide}.`);
-  const [code] = blocksOf(sectionOf(page, heading), 'ts');
+  const code = blocksOf(sectionOf(page, heading), 'ts')[index];
   if (code === undefined) throw new Error(`${guide} has no snippet under "${heading}".`);
   return importCode<Exports>(guide, edit(code));
 }

@@ -108,8 +108,16 @@ describe('Check your locks', () => {
     checkTiming(() => expect(beforeRelease).toContain('201'));
   });
 
-  test('fails with two successes for a check in a pipe', async () => {
-    expect(await check(['pipe', 'pipe'])).toEqual(['', '201 201']);
+  test('passes with two refusals before the release on a route that does not wait', async () => {
+    const statuses = await check(['no-wait', 'no-wait']);
+    checkTiming(() => expect(statuses).toEqual(['409 409', '']));
+  });
+
+  test.each([
+    { fault: 'a check in a pipe', route: 'pipe' },
+    { fault: 'an entity that was loaded before the lock', route: 'stale-entity' },
+  ])('fails with two successes for $fault', async ({ route }) => {
+    expect(await check([route, route])).toEqual(['', '201 201']);
   });
 
   const effects = async (): Promise<number> => (await server.query('SELECT FROM sold')).length;

@@ -108,7 +108,12 @@ async function addLocks(folder: string): Promise<void> {
 }
 
 async function addSetupFile(folder: string): Promise<void> {
-  await writeFile(join(folder, 'src/lock-setup.ts'), blockOf('Keep your unit tests'));
+  const code = blockOf('Keep your unit tests');
+  // The build of a Nest 10 or 11 project includes every other folder, and would move `dist/main.js`.
+  const [, path] = /^\/\/ (test\/\S+)\n/.exec(code) ?? [];
+  assert(path, 'the setup file must be in the folder test');
+  await mkdir(join(folder, 'test'));
+  await writeFile(join(folder, path), code);
   const [setting] = /"setupFiles": \[.+?\]/.exec(sectionOf(GUIDE, 'Keep your unit tests')) ?? [];
   await edit(join(folder, 'package.json'), '"rootDir"', `${setting}, "rootDir"`);
 }

@@ -1,4 +1,4 @@
-/** Runs the code of "Error trackers and traces" in the monitoring guide beside the real SDKs. */
+/** Runs the code of docs/reference/error-trackers.md beside the real SDKs. */
 import { execFile, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { symlink, writeFile } from 'node:fs/promises';
@@ -11,7 +11,7 @@ import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { etcd } from 'nestjs-interlock/etcd';
 import { publicPostgres } from '../../support/backends/public-postgres.js';
 import { compile } from '../../../scripts/ts-hooks.mjs';
-import { blocksOf, root, sectionOf } from '../../docs/pages.js';
+import { blocksOf, root, textOf } from '../../docs/pages.js';
 import { CompiledLibrary } from '../../support/processes/compiled-library.js';
 import { EtcdServer } from '../../support/servers/etcd-server.js';
 import { PostgresServer } from '../../support/servers/postgres-server.js';
@@ -44,8 +44,7 @@ const TIMED_OUT = ['import: timed-out', 'Background.callBack: timed-out'];
 const LOST_JOBS = ['invoices:1', 'Background.statements'];
 const LOST = /^(The operation was aborted|(invoices|Background\.statements): failed)$/;
 
-const section = sectionOf('docs/guides/monitoring.md', 'Error trackers and traces');
-const [sentryCode = '', samplerCode = ''] = blocksOf(section, 'ts');
+const [sentryCode = '', samplerCode = ''] = blocksOf(textOf('docs/reference/error-trackers.md'), 'ts');
 
 function sentrySetup(name: string): string {
   const code = sentryCode
