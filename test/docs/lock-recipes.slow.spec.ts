@@ -31,7 +31,10 @@ async function successesOf(count: number, call: () => Promise<void>): Promise<nu
 }
 
 describe('a burst of 30 calls that take 400 ms', () => {
-  const slowCall = (): Promise<void> => new Promise((resolve) => driver.clock.setTimer(resolve, 400));
+  const slowCall = (): Promise<void> =>
+    new Promise((resolve) => {
+      driver.clock.setTimer(resolve, 400);
+    });
 
   async function servedBy(edit?: (code: string) => string): Promise<number> {
     const { Messages } = await importSnippet<{ Messages: Class<'send' | 'callProvider'> }>(
@@ -99,7 +102,9 @@ test('advanceTimersByTimeAsync() fires the timer of a method with pass-through l
   class Orders {
     @Locked('order')
     settle(): Promise<string> {
-      return new Promise((resolve) => setTimeout(resolve, 3_000, 'settled'));
+      return new Promise((resolve) => {
+        setTimeout(resolve, 3_000, 'settled');
+      });
     }
   }
   jest.useFakeTimers();
