@@ -8,6 +8,7 @@ import { variants } from '../support/variants.js';
 import { runCommandLine } from '../../lib/cli/run.js';
 import { JobLogClient } from '../../lib/jobs/records/job-log-client.js';
 import { timerLabel } from '../../lib/jobs/records/membership.js';
+import { runId } from '../../lib/jobs/records/state/run-id.js';
 import { LockService } from '../../lib/locks/lock.service.js';
 import { runtimeOf } from '../../lib/locks/runtime-of.js';
 import { DOCUMENT_SERVERS, type JobServer, type RunningServer } from '../jobs/support/document-servers.js';
@@ -158,6 +159,27 @@ describe.each(SERVERS)('the command line on $name', ({ Server, backend }) => {
     expect(await run('remove', 'retired')).toMatchObject({ code: 1 });
     expect(await run('remove', 'retired', '--yes')).toMatchObject({ code: 0 });
     expect((await run('jobs')).output).not.toContain('retired');
+  });
+
+  it('marks a next tick that later runs have passed, and keeps the last run when it is reported as missed', async () => {
+    const [job, replica, laterMs] = ['Reports.hourly', 'web-1~0123456789', TICK_MS + 3_600_000];
+    const orderAt = (tickMs: number) =>
+      ({ id: runId(job, tickMs), tickMs, cause: 'cron', attempt: 1 }) as const;
+    const row = async () => (await run('jobs')).output.split('\n').find((line) => line.startsWith(job));
+    await logs.add(job, {
+      type: 'plan',
+      plan: { job, pattern: '0 * * * *', isOncePerTick: true },
+      nextMs: TICK_MS,
+    });
+    await logs.add(job, { type: 'begin', order: orderAt(laterMs), replica, nextMs: laterMs + 3_600_000 });
+    await logs.add(job, { type: 'end', id: runId(job, laterMs), replica, outcome: 'done' });
+    expect(await row()).toContain('2099-06-01T03:00:00Z (overdue)');
+
+    const times = { beganMs: Date.now(), endedMs: Date.now() };
+    await logs.add(job, { type: 'late', order: orderAt(TICK_MS), replica: '', outcome: 'missed', ...times });
+    expect((await run('runs', job)).output).toMatch(/03:00:00Z +cron +missed/);
+    expect(await row()).toMatch(/done$/);
+    expect((await run('remove', job, '--yes')).code).toBe(0);
   });
 
   it('says that a job with a short interval keeps no history, and that a slower one has no runs yet', async () => {

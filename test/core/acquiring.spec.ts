@@ -1,4 +1,5 @@
 import { describe, expect, it, jest } from '@jest/globals';
+import { sleep } from '../../lib/common/time/timeouts.js';
 import type { Claim } from '../../lib/spi/lock-backend.js';
 import { LockTimeoutError } from '../../lib/common/errors/errors.js';
 import { changed, count, got, setUp } from '../support/apps/rig.js';
@@ -43,6 +44,19 @@ describe('acquiring', () => {
     expect(error).toBeInstanceOf(LockTimeoutError);
     expect(error).toMatchObject({ key: 'k', waitedMs: 0, expiresInMs: 10_000 });
     expect((error as LockTimeoutError).holder).toMatch(/^web-1~/);
+    await lease.release();
+  });
+
+  it('does not present the time of its request as a wait', async () => {
+    const rig = setUp();
+    const other = rig.replica();
+    const lease = await rig.locks.acquire('k');
+    const claim = other.backend.claim.bind(other.backend);
+    other.backend.claim = (request) => sleep(rig.clock, 28).then(() => claim(request));
+    expect(await rig.failure(28, other.locks.acquire('k', { wait: 0 }))).toMatchObject({
+      waitedMs: 28,
+      message: expect.stringContaining('Could not lock "k" on the first attempt'),
+    });
     await lease.release();
   });
 

@@ -24,10 +24,10 @@ export async function listJobs(jobs: JobRecords, call: CommandCall, io: CommandI
             job,
             patternText(pattern),
             timeZone,
-            state.stopped || state.paused ? '' : dateText(nextTick),
+            state.stopped || state.paused ? '' : nextText(nextTick, last),
             stateText(state),
             `${replicas.length}`,
-            dateText(last?.startedAt),
+            dateText(last?.outcome === 'missed' ? last.tick : last?.startedAt),
             last?.outcome ?? '',
           ]),
         ),
@@ -76,8 +76,7 @@ export async function listRuns(jobs: JobRecords, call: CommandCall, io: CommandI
           runs.map((run) => [
             run.id,
             run.by === undefined ? run.cause : `${run.cause} by ${run.by}`,
-            dateText(run.startedAt),
-            durationText(run),
+            ...(run.outcome === 'missed' ? ['', ''] : [dateText(run.startedAt), durationText(run)]),
             outcomeText(run),
             run.replica,
             errorCell(run.error),
@@ -196,6 +195,12 @@ function outcomeText({ outcome, cancelledBy, resolvedBy }: JobRecord): string {
 
 function dateText(date: Date | undefined): string {
   return date === undefined ? '' : date.toISOString().replace(/\.\d+Z$/, 'Z');
+}
+
+/** The stored next tick stays at one that no instance has started until that is reported, although later ticks run. */
+function nextText(nextTick: Date | undefined, last: JobRecord | undefined): string {
+  const isPassed = nextTick && last && nextTick < last.tick;
+  return `${dateText(nextTick)}${isPassed ? ' (overdue)' : ''}`;
 }
 
 function durationText({ startedAt, endedAt }: JobRecord): string {

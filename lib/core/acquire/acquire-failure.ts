@@ -15,6 +15,8 @@ export interface AcquireFailure {
   readonly name: string;
   readonly waitedMs: number;
   readonly verdict: Refused;
+  /** Whether its `wait` was 0, so that `waitedMs` is only the time of one request. */
+  readonly isSingleAttempt?: boolean;
   /** The holder, if it has described itself. `deadlock` has the keys of its cycle. */
   readonly holder?: {
     readonly owner: string;
@@ -101,7 +103,8 @@ function timeoutError(
       : `it is held by ${identityOf(holder)}`;
   const expiry =
     expiresInMs === undefined ? '' : ` (lease: ${Math.round(expiresInMs)} ms more, unless renewed)`;
-  const effort = waitedMs < 1 ? 'on the first attempt' : `within ${details.waitedMs} ms`;
+  const effort =
+    failure.isSingleAttempt || waitedMs < 1 ? 'on the first attempt' : `within ${details.waitedMs} ms`;
   return new LockTimeoutError(
     `Could not lock ${quote(name)} ${effort}: ${who}${expiry}. ${timeoutAdvice(failure)}${poolAdvice(failure)}${holderHint(failure)}`,
     details,

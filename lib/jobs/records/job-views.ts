@@ -81,6 +81,7 @@ export interface JobInfo {
   readonly stopped?: true;
   /** The live instances that have the job. */
   readonly replicas: readonly string[];
+  /** The latest record. A missed tick that is reported late does not replace the record of a later tick. */
   readonly last: JobRecord | undefined;
   /** Runs that have not started, earliest first; absent if there are none. */
   readonly pending?: readonly PendingJobRun[];
@@ -103,7 +104,8 @@ export function infoOf(state: JobState, replicas: ReplicaState, nowMs: number): 
   const { plan, nextMs, paused, runs } = state.data;
   if (!plan) return [];
   const { job, pattern, timeZone } = plan;
-  const last = runs.at(-1);
+  const latestTickMs = Math.max(...runs.map(({ tickMs }) => tickMs));
+  const last = runs.findLast(({ outcome, tickMs }) => outcome !== 'missed' || tickMs === latestTickMs);
   return [
     {
       job,
