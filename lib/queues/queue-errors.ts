@@ -1,4 +1,4 @@
-import { LockError } from '../common/errors/errors.js';
+import { LockError, LockUnavailableError } from '../common/errors/errors.js';
 
 /** The push would exceed the queue's `maxLength`. No message was added. */
 export class QueueFullError extends LockError {
@@ -12,4 +12,13 @@ export class QueueFullError extends LockError {
     );
     this.queue = queue;
   }
+}
+
+/** Returns a handler that rethrows the failure of a bulk operation with the number of messages that it has finished. */
+export function failAfter(count: number): (error: unknown) => never {
+  return (error) => {
+    if (count === 0 || !(error instanceof LockUnavailableError)) throw error;
+    const message = `${error.message.replace(/\.?$/, '.')} It had already finished ${count} of the messages.`;
+    throw new LockUnavailableError(message, { cause: error.cause });
+  };
 }

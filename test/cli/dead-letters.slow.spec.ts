@@ -1,12 +1,12 @@
 import { PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
-import { LockService } from 'nestjs-interlock';
+import { LockService, LockUnavailableError } from 'nestjs-interlock';
 import { QueueService } from 'nestjs-interlock/queues';
 import { redis } from 'nestjs-interlock/redis';
 import { inTime } from './in-time.js';
 import { runCommandLine } from '../../lib/cli/run.js';
-import { FaultProxy } from '../support/network/fault-proxy.js';
+import { FaultProxy, nth } from '../support/network/fault-proxy.js';
 import { RedisServer } from '../support/servers/redis-server.js';
 import { until } from '../support/until.js';
 
@@ -52,7 +52,7 @@ it('lists dead letters in pages, with their errors and without control character
     code: 0,
     output: 'No dead letters found in "mail" under the prefix "interlock".\n',
   });
-  for (let nth = 0; nth <= 100; nth++) await deadLetter('mail', nth);
+  for (let data = 0; data <= 100; data++) await deadLetter('mail', data);
   const { output, notes } = await run('dead mail');
   expect(output.match(/mailbox full/g)).toHaveLength(100);
   expect(output).not.toContain('\u001b');
@@ -123,7 +123,7 @@ it('purges a queue and its dead letters separately, after a confirmation with th
 
   expect(await run('purge exports')).toMatchObject({
     code: 1,
-    notes: expect.stringContaining('Permanently delete 2 waiting or delayed messages of "exports"?'),
+    notes: expect.stringContaining('Permanently delete 2 waiting or delayed messages of "exports", and any'),
   });
   expect(await queues.inspect('exports')).toMatchObject({ waiting: 1, delayed: 1 });
   expect(JSON.parse((await run('purge exports --json', 'y\n')).output)).toEqual({
@@ -170,7 +170,32 @@ it('follows the limits and the order that a running application has set for a qu
   expect((await run(`reject scans ${first.id} --yes`)).output).toContain('Moved');
   expect((await run(`reject scans ${second.id} --yes`)).output).toContain('queue of "scans" is full');
   expect(await limited.inspect('scans')).toMatchObject({ dead: 2 });
+
   limited.onApplicationShutdown();
+  await until(async () => (await run(`retry-dead scans ${ids[1]}`)).code === 0, 'the end of the limit');
+});
+
+it('fails a first push after the shutdown as unavailable, also on a queue with a limit', async () => {
+  const own = new LockService(redis(server.url), { prefix: 'interlock' });
+  const limited = new QueueService(own, { maxLength: 2 });
+  await limited.inspect('late');
+  await own.stop();
+  await expect(limited.push('late', 1)).rejects.toThrow(LockUnavailableError);
+});
+
+it('says how many messages an interrupted purge has deleted', async () => {
+  await using proxy = await FaultProxy.to(server.port);
+  await queues.pushAll(
+    'long',
+    Array.from({ length: 250 }, (_, data) => ({ data })),
+  );
+  proxy.loseReply(
+    nth(2, (words) => words[0] === 'evalsha' && words.join().includes('long') && words.includes('100')),
+  );
+  expect(await run(`purge long --yes --url ${proxy.url}`)).toMatchObject({
+    code: 1,
+    notes: expect.stringContaining('It had already finished 100 of the messages.'),
+  });
 });
 
 it('says that the outcome is unknown if a change gets no response, but not if it was never sent', async () => {

@@ -2,6 +2,7 @@ import { expect, it } from '@jest/globals';
 import { LockModule, LockService } from 'nestjs-interlock';
 import type { ConsoleState } from 'nestjs-interlock/console';
 import { redis } from 'nestjs-interlock/redis';
+import { JobReader } from '../../lib/console/readers/job-reader.js';
 import { JobLogClient } from '../../lib/jobs/records/job-log-client.js';
 import { runtimeOf } from '../../lib/locks/runtime-of.js';
 import { systemClock, type Clock } from '../../lib/common/time/clock.js';
@@ -67,4 +68,50 @@ it('warns of a loss of data that the heartbeats of another process have shown', 
   );
   const { problems } = (await (await ask('/state')).json()) as ConsoleState;
   expect(problems).toEqual([expect.stringMatching(/has lost data.*appendonly yes/)]);
+});
+
+it('finds a dead instance although its own connection keeps failing', async () => {
+  const server = await RedisServer.start();
+  closeLater({ close: () => server.stop() });
+  const locks = new LockService(redis(server.url), { prefix: 'interlock' });
+  closeLater({ close: () => locks.stop() });
+  const { server: access, clock } = runtimeOf(locks).context;
+  const reader = new JobReader(access, clock);
+  await reader.logs.addReplicaEntry({ type: 'alive', replica: 'web-1~0123456789', jobs: ['a'] }, []);
+  await reader.poll();
+
+  await until(
+    async () => {
+      await server.call('ACL', 'SETUSER', 'default', '-@scripting');
+      await expect(reader.poll()).rejects.toThrow('Could not read');
+      await server.call('ACL', 'SETUSER', 'default', '+@scripting');
+      await reader.poll();
+      return reader.replicasWith(new Set(), 0)[0]?.isAlive === false;
+    },
+    'the end of its heartbeats',
+    60_000,
+    500,
+  );
+});
+
+it('shows each cause of failed reads once', async () => {
+  const server = await RedisServer.start();
+  closeLater({ close: () => server.stop() });
+  const backend = redis(server.url);
+  const { app, ask } = await consoleApp(
+    'Express',
+    { open: true },
+    { imports: [LockModule.forRoot({ backend, prefix: 'interlock' })] },
+  );
+  const { server: access } = runtimeOf(app.get(LockService)).context;
+  // the poll and the scan of stored jobs both read the job records
+  const causes: Record<string, string> = { 'list the queues': 'table a', 'read the job records': 'table b' };
+  const askServer = access.ask.bind(access);
+  access.ask = (what, ...rest) =>
+    what in causes
+      ? Promise.reject(new Error(`Could not ${what}: no ${causes[what]}`))
+      : askServer(what, ...rest);
+
+  const { problems } = (await (await ask('/state')).json()) as ConsoleState;
+  expect(problems.map((text) => text.split(': ').at(-1)).toSorted()).toEqual(['no table a', 'no table b']);
 });

@@ -3,7 +3,7 @@ import { chunksOf } from '../../common/collections/chunks.js';
 import { quote, show } from '../../common/errors/errors.js';
 import { terminalUser } from '../../common/terminal-user.js';
 import { countText } from '../../core/holders/holder-text.js';
-import { deadLetterQueueOf, sourceQueueOf } from '../../queues/input/queue-name.js';
+import { deadLetterQueueOf } from '../../queues/input/queue-name.js';
 import { isListedState, LIST_METHODS, type QueuedMessage } from '../../queues/listing/message-list.js';
 import { rejectionText } from '../../queues/queue-reporter.js';
 import type { QueueCounts } from '../../queues/queue-store.js';
@@ -100,20 +100,22 @@ export async function resumeQueue(queues: QueueService, call: CommandCall, io: C
   return 0;
 }
 
-/** Serves `purge` and `purge-dead`. It deletes no more messages than the question has named. */
+/** Serves `purge` and `purge-dead`. */
 export async function purge(queues: QueueService, call: CommandCall, io: CommandIo): Promise<number> {
   const { subject: queue = '', yes } = call;
-  const isDead = call.command === 'purge-dead';
-  const { waiting, delayed, dead } = await queues.inspect(isDead ? sourceQueueOf(queue) : queue);
-  const [count, noun] = isDead ? [dead, 'dead letter'] : [waiting + delayed, 'waiting or delayed message'];
-  const question = `Permanently delete ${countText(count, noun)} of ${quote(queue)}?`;
-  const isConfirmed = count === 0 || yes || (await io.confirm(question));
-  const deleted = isConfirmed
-    ? await queues.purgeAtMost(isDead ? deadLetterQueueOf(queue) : queue, count)
-    : 0;
-  const failure = isConfirmed
-    ? `${quote(queue)} has no ${noun}s ${underPrefix(call)}.`
-    : `Nothing was deleted; confirm, or pass --yes to delete ${countText(count, noun)}.`;
+  const [target, noun] =
+    call.command === 'purge'
+      ? [queue, 'waiting or delayed message']
+      : [deadLetterQueueOf(queue), 'dead letter'];
+  const { waiting, delayed } = await queues.inspect(target);
+  const count = waiting + delayed;
+  const question = `Permanently delete ${countText(count, noun)} of ${quote(queue)}, and any that arrive meanwhile?`;
+  const isConfirmed = count > 0 && (yes || (await io.confirm(question)));
+  const deleted = isConfirmed ? await queues.purge(target) : 0;
+  const failure =
+    isConfirmed || count === 0
+      ? `${quote(queue)} has no ${noun}s ${underPrefix(call)}, or consumers hold them.`
+      : 'Nothing was deleted; confirm, or pass --yes.';
   io.print({ queue, deleted }, () =>
     deleted > 0 ? `Deleted ${countText(deleted, noun)} of ${quote(queue)}.` : failure,
   );

@@ -76,7 +76,7 @@ const FIELDS: Readonly<Record<ConsoleAction['type'], Fields>> = {
   'delete-dead-letter': MESSAGE,
   'redrive-queue': { ...QUEUE, max: INTEGER, untilMs: INTEGER },
   'purge-dead-letters': { ...QUEUE, max: INTEGER, untilMs: INTEGER },
-  'purge-queue': { ...QUEUE, max: INTEGER },
+  'purge-queue': QUEUE,
   'pause-queue': QUEUE,
   'resume-queue': QUEUE,
 };

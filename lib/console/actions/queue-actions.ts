@@ -2,6 +2,7 @@
 import { quote } from '../../common/errors/errors.js';
 import { countText } from '../../core/holders/holder-text.js';
 import { deadLetterQueueOf } from '../../queues/input/queue-name.js';
+import { failAfter } from '../../queues/queue-errors.js';
 import { rejectionText } from '../../queues/queue-reporter.js';
 import type { QueueService } from '../../queues/queue.service.js';
 import type { SnapshotPoller } from '../readers/snapshot-poller.js';
@@ -47,8 +48,7 @@ export class QueueActions {
       case 'redrive-queue':
         return this.redrive(action);
       case 'purge-queue': {
-        const { waiting, delayed } = await queues.inspect(queue);
-        const count = await queues.purgeAtMost(queue, Math.min(waiting + delayed, action.max ?? Infinity));
+        const count = await queues.purge(queue);
         return count > 0
           ? done(`Deleted ${countText(count, 'message')} of ${name}.`)
           : unchanged(`${name} has no waiting or delayed messages.`);
@@ -59,7 +59,9 @@ export class QueueActions {
         );
         return count > 0
           ? done(`Deleted ${countText(count, 'dead letter')} of ${name}.`)
-          : outdated(`Nothing was deleted, because ${name} no longer has the dead letters that you saw.`);
+          : outdated(
+              `Nothing was deleted, because ${name} no longer has the dead letters that you saw, or a consumer has taken them.`,
+            );
       }
       case 'pause-queue':
         if ((await queues.inspect(queue)).paused) return unchanged(`${name} was already paused.`);
@@ -113,10 +115,11 @@ export class QueueActions {
     await poller.latest();
     let count = 0;
     while (count < max) {
-      const { messages } = await queues.listDead(queue, { limit: Math.min(LETTERS_PER_STEP, max - count) });
+      const limit = Math.min(LETTERS_PER_STEP, max - count);
+      const { messages } = await queues.listDead(queue, { limit }).catch(failAfter(count));
       const seen = messages.filter(({ death }) => poller.nowMs - death.agoMs <= untilMs + LATENCY_MS).length;
       if (seen === 0) break;
-      const taken = await take(seen);
+      const taken = await take(seen).catch(failAfter(count));
       count += taken;
       if (taken < seen) return { count, isFull: true };
     }

@@ -152,7 +152,8 @@ export function confirmationOf(action: ConsoleAction): Confirmation {
       return {
         title: 'Purge this queue?',
         target: action.queue,
-        description: `Up to ${count(action.max ?? 0, 'waiting or delayed message')} will be deleted permanently, starting at the front of the queue. Messages in flight and dead letters stay.`,
+        description:
+          'All waiting and delayed messages are deleted permanently. Messages in flight and dead letters stay.',
         button: 'Purge',
       };
     case 'purge-dead-letters':

@@ -140,7 +140,7 @@ export function assess(facts: JobFacts, liveness: Liveness, atMs: number): Asses
     missed: missed.length > 0,
     hung: hung.length > 0,
     blocked: isIdle && facts.blocked !== undefined,
-    unhandled: isActive && !hasInstance && !liveness.isSettling,
+    unhandled: isActive && !hasInstance && !liveness.isAfterLoss,
     overdue: isIdle && atMs - dueMs > OVERDUE_MS,
     running: running.length > 0,
     paused: isPaused,

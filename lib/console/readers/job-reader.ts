@@ -65,8 +65,7 @@ export class JobReader {
 
   /** After an outage or a loss of data, a missing heartbeat proves nothing until the instances have had time to send one. */
   get isSettling(): boolean {
-    const sinceMs = Math.max(this.outage.afterMs, this.logs.replicas.loss?.atMs ?? -Infinity);
-    return this.readAtMs - sinceMs < REPLICA_TTL_MS;
+    return this.isAfterOutage || this.isAfterLoss;
   }
 
   /** The handlers of live instances, by name. */
@@ -95,7 +94,7 @@ export class JobReader {
     await (isFull ? this.logs.readAll() : this.logs.readChanges());
     this.hasFailed = false;
     if (isFull) this.fullReadAtMs = startMs;
-    if (followsFailure) this.outage = { beforeMs: this.livenessMs, afterMs: this.logs.nowMs };
+    if (followsFailure) this.outage = { beforeMs: this.readAtMs, afterMs: this.logs.nowMs };
     this.readAtMs = this.logs.nowMs;
     return 1;
   }
@@ -157,8 +156,8 @@ export class JobReader {
 
   livenessOf(source: JobSource): Liveness {
     const isStopped = !source.stored && isStoppedEverywhere(source.name, this.logs.replicas, this.livenessMs);
-    const { isLive, isSettling } = this;
-    return { hasInstance: this.instancesOf(source).length > 0, isStopped, isLive, isSettling };
+    const { isLive, isAfterLoss } = this;
+    return { hasInstance: this.instancesOf(source).length > 0, isStopped, isLive, isAfterLoss };
   }
 
   assessOne(source: JobSource): AssessedJob {
@@ -170,9 +169,9 @@ export class JobReader {
   assess(): readonly AssessedJob[] {
     const all = new Map([...this.declared].map(([name, source]) => [name, this.assessOne(source)]));
     const handlers = new Set<string | undefined>(this.handlers);
-    const { isLive, isSettling } = this;
+    const { isLive, isAfterLoss } = this;
     for (const { facts, seenMs } of this.stored.jobs) {
-      const liveness = { hasInstance: handlers.has(facts.handler), isLive, isSettling };
+      const liveness = { hasInstance: handlers.has(facts.handler), isLive, isAfterLoss };
       if (!all.get(facts.name)?.hasInstance) all.set(facts.name, assess(facts, liveness, seenMs));
     }
     return [...all.values()];
@@ -214,10 +213,17 @@ export class JobReader {
     return [...rows.values()].sort((a, b) => (a.replica < b.replica ? -1 : 1));
   }
 
+  private get isAfterOutage(): boolean {
+    return this.readAtMs - this.outage.afterMs < REPLICA_TTL_MS;
+  }
+
+  private get isAfterLoss(): boolean {
+    return this.readAtMs - (this.logs.replicas.loss?.atMs ?? -Infinity) < REPLICA_TTL_MS;
+  }
+
   /** The time at which the heartbeats are judged. */
   private get livenessMs(): number {
-    const { readAtMs, outage } = this;
-    return readAtMs - outage.afterMs < REPLICA_TTL_MS ? outage.beforeMs : readAtMs;
+    return this.isAfterOutage ? this.outage.beforeMs : this.readAtMs;
   }
 
   private readonly isLive = (replica: string): boolean => this.logs.replicas.isLive(replica, this.livenessMs);

@@ -13,8 +13,8 @@ export interface Liveness {
   readonly hasInstance: boolean;
   /** Whether all of those have stopped its timer. */
   readonly isStopped?: boolean;
-  /** Whether an instance may be live without a heartbeat on record. */
-  readonly isSettling?: boolean;
+  /** Whether the server has just lost its data, so that an instance may be live without a heartbeat on record. */
+  readonly isAfterLoss?: boolean;
   isLive(replica: string): boolean;
 }
 

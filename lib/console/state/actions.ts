@@ -53,9 +53,9 @@ export type ConsoleAction =
   | {
       readonly type: 'redrive-queue' | 'purge-queue' | 'purge-dead-letters' | 'pause-queue' | 'resume-queue';
       readonly queue: string;
-      /** A redrive or purge takes at most this many messages. */
+      /** A redrive, or a purge of dead letters, takes at most this many. */
       readonly max?: number | undefined;
-      /** Of the dead letters, it takes only those that had failed by this time. */
+      /** It takes only those that were dead letters at this time. */
       readonly untilMs?: number | undefined;
     };
 

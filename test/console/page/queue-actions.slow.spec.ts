@@ -5,7 +5,7 @@ import { serveStandalone } from '../../../lib/console/standalone-server.js';
 import { closeLater } from '../../support/apps/http-app.js';
 import { until } from '../../support/until.js';
 import { button, redisConsole, useConsolePage } from './redis-console.js';
-import { visitUrl } from './visit.js';
+import { go, visitUrl } from './visit.js';
 
 useConsolePage();
 
@@ -15,7 +15,7 @@ async function deadLetter(queues: QueueService, data: unknown): Promise<string> 
   return id;
 }
 
-it('purges the messages and the dead letters that it has counted, and no later ones', async () => {
+it('purges a queue as its dialog says, and only the dead letters that it has counted', async () => {
   const { queues, open } = await redisConsole();
   for (const data of ['first', 'second']) await deadLetter(queues, data);
   await queues.pushAll(
@@ -25,12 +25,13 @@ it('purges the messages and the dead letters that it has counted, and no later o
   const page = await open('#queue=mail');
 
   await button(page, 'Purge…: mail').click();
-  await page.getByText('Up to 26 waiting or delayed messages will be deleted').waitFor();
+  await page.getByText('That is 26 messages now, and any that arrive before the purge ends.').waitFor();
   await queues.push('mail', 'later');
   await button(page, 'Purge').click();
-  await page.getByText('Deleted 26 messages of "mail".').waitFor();
+  await page.getByText('Deleted 27 messages of "mail".').waitFor();
   await button(page, 'Close').click();
-  expect((await queues.listWaiting('mail')).messages).toMatchObject([{ data: 'later' }]);
+  expect(await queues.inspect('mail')).toMatchObject({ waiting: 0, dead: 2 });
+  await queues.push('mail', 'kept');
 
   await button(page, 'Purge dead letters…: mail').click();
   await page.getByText('The 2 dead letters that you see now will be deleted').waitFor();
@@ -43,6 +44,25 @@ it('purges the messages and the dead letters that it has counted, and no later o
   const reader = await open('#queue=mail', { staff: 'reader' });
   await reader.getByRole('region', { name: 'Counts' }).waitFor();
   expect(await reader.getByRole('button', { name: /^Purge/ }).count()).toBe(0);
+});
+
+it('can purge the queue that has filled Redis, although it is first opened then', async () => {
+  const { server, locks, queues, open } = await redisConsole();
+  await queues.pushAll('mail', [{ data: 1 }, { data: 2 }]);
+  await server.call('CONFIG', 'SET', 'maxmemory', '1');
+  await expect(locks.acquire('seat:12', { wait: 0 })).rejects.toThrow('out of memory');
+  await until(async () => (await locks.health()).status === 'down', 'a full server');
+
+  const page = await open('#queue=mail');
+  await button(page, 'Purge…: mail').click();
+  await button(page, 'Purge').click();
+  await page.getByText('Deleted 2 messages of "mail".').waitFor();
+  await go(page, '#overview');
+  await page
+    .getByRole('list', { name: 'Warnings' })
+    .getByText(/memory/)
+    .first()
+    .waitFor();
 });
 
 it('refuses to retry a dead letter into a full queue in standalone mode', async () => {

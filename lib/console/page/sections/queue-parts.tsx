@@ -6,6 +6,7 @@ import { Since } from '../components/clock.js';
 import { Label } from '../components/figures.js';
 import { Sparkline } from '../components/sparkline.js';
 import { IN_FLIGHT_WARNING } from '../confirmations.js';
+import { count } from '../format.js';
 import { QUEUE_LABELS } from '../labels.js';
 
 /** The minimum scale of the sparkline. */
@@ -57,10 +58,18 @@ export function QueueActions({ queue, dead, paused, countedMs }: QueueListRow): 
 }
 
 export function PurgeActions({ queue, waiting, delayed, dead, countedMs }: QueueListRow): JSX.Element {
-  const max = waiting + delayed;
+  const total = waiting + delayed;
+  const warning = `That is ${count(total, 'message')} now, and any that arrive before the purge ends.`;
   return (
     <>
-      {max > 0 && <ActionButton action={{ type: 'purge-queue', queue, max }} label="Purge…" target={queue} />}
+      {total > 0 && (
+        <ActionButton
+          action={{ type: 'purge-queue', queue }}
+          warning={warning}
+          label="Purge…"
+          target={queue}
+        />
+      )}
       {dead > 0 && (
         <ActionButton
           action={{ type: 'purge-dead-letters', queue, max: dead, untilMs: countedMs }}
