@@ -50,8 +50,10 @@ it('can purge the queue that has filled Redis, although it is first opened then'
   const { server, locks, queues, open } = await redisConsole();
   await queues.pushAll('mail', [{ data: 1 }, { data: 2 }]);
   await server.call('CONFIG', 'SET', 'maxmemory', '1');
-  await expect(locks.acquire('seat:12', { wait: 0 })).rejects.toThrow('out of memory');
-  await until(async () => (await locks.health()).status === 'down', 'a full server');
+  await until(async () => {
+    await expect(locks.acquire('seat:12', { wait: 0 })).rejects.toThrow('out of memory');
+    return (await locks.health()).status === 'down';
+  }, 'a full server');
 
   const page = await open('#queue=mail');
   await button(page, 'Purge…: mail').click();
