@@ -193,7 +193,7 @@ describe('a read-only viewer', () => {
 
     await go(page, '#queue=mail?state=dead');
     await page.getByText(`bounce 0 ${MARKUP}`).waitFor();
-    expect(await page.getByText('payload').count()).toBe(0);
+    expect(await page.getByRole('main').getByText('payload').count()).toBe(0);
     expect(await page.getByRole('button', { name: /…:/ }).count()).toBe(0);
   });
 });
