@@ -43,6 +43,8 @@ export interface Violation {
   readonly detail: string;
   /** Where the trace ends, if the cause lies long before the detection. */
   readonly untilMs?: number | undefined;
+  /** Whether a job is still working through the earlier ticks, so that it is too early to judge this one. */
+  readonly isBacklog?: boolean;
 }
 
 /** `grants` and `onceRuns` count only those of victims. With `crashes`, `cuts` are all faults, and `probes` are reads. */

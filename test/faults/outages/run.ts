@@ -98,7 +98,7 @@ export class OutageRun {
     for (const workload of this.workloads) workload.onEvent?.(instance, event);
   }
 
-  /** Waits until no workload has anything outstanding, and reports whatever outlasts the TTL. */
+  /** Waits until no workload has anything outstanding, and reports whatever outlasts the TTL, except in a backlog that shrinks. */
   private async settle(rival: Instance): Promise<void> {
     const { deadlines, features } = this.context;
     const endMs = deadlines.now() + features.ttlMs + SETTLE_MARGIN_MS;
@@ -109,10 +109,10 @@ export class OutageRun {
         (lists) => lists.flat(),
         (error: unknown) => this.context.failed(rival, 'the final checks', error),
       );
-      if (isLast)
-        for (const { kind, subject, detail, untilMs } of outstanding ?? [])
-          this.report.violate(kind, subject, detail, untilMs);
-      if (isLast || outstanding?.length === 0) return;
+      const due = isLast ? (outstanding ?? []).filter(({ isBacklog }) => !isBacklog) : [];
+      for (const { kind, subject, detail, untilMs } of due)
+        this.report.violate(kind, subject, detail, untilMs);
+      if (due.length > 0 || (isLast && !outstanding) || outstanding?.length === 0) return;
       await sleep(1_000);
     }
   }

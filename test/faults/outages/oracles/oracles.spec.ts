@@ -10,7 +10,7 @@ import { LockOracle, type Hold } from './lock-oracle.js';
 import { LossOracle } from './loss-oracle.js';
 import { MessageOracle, type Payload } from './message-oracle.js';
 import { OnceOracle } from './once-oracle.js';
-import { RESEND_MS, StoredJobOracle } from './stored-job-oracle.js';
+import { BACKLOG_GAP_MS, RESEND_MS, StoredJobOracle } from './stored-job-oracle.js';
 import { TickOracle } from './tick-oracle.js';
 
 const KEY = 'v0/a';
@@ -316,6 +316,20 @@ describe('StoredJobOracle', () => {
     keepOpen('skipping', failsMs);
     expect(kinds(LATE_MS, LATE_MS)).toEqual(expected);
   });
+
+  it.each([
+    ['has just started an earlier tick', -1, 0, true],
+    ['has started nothing for long', -1, BACKLOG_GAP_MS, false],
+    ['has passed it', 1, 0, false],
+  ])(
+    'takes a tick for a backlog only while its job catches up: one that %s',
+    (_, offset, ageMs, isBacklog) => {
+      tell(Date.now() - ageMs, { type: 'started', job: 'stored', tickMs: offset * TICK_MS });
+      expect(oracle.outstanding(0, 0).find(({ subject }) => subject === 'stored')).toMatchObject({
+        isBacklog,
+      });
+    },
+  );
 
   it('lists the ticks of both recurring jobs while no run excuses them', () => {
     expect(kinds(0, 0)).toEqual(['job-unreported', 'job-unreported']);

@@ -6,6 +6,11 @@ import type { Report, Violation } from '../report.js';
 export const RESEND_MS = 10_000;
 /** A longer time between two probes of an instance means that it was paused, or has stalled. */
 const MAX_PROBE_GAP_MS = 2_500;
+/**
+ * A job that allows no overlap waits out each run whose instance is cut off, and so can fall minutes behind. It is catching
+ * up while it starts a run at least this often.
+ */
+export const BACKLOG_GAP_MS = 15_000;
 /** A trace continues this long after a tick that is missing. */
 const TRACE_TAIL_MS = 15_000;
 /** These reports promise that the run still starts. */
@@ -38,6 +43,7 @@ type RunRecord = Pick<JobRecord, 'tick' | 'replica' | 'startedAt' | 'endedAt'>;
  */
 export class StoredJobOracle {
   private readonly runs = new Map<string, Map<number, Run>>();
+  private readonly latestStarts = new Map<string, { readonly tickMs: number; readonly atMs: number }>();
   /** The periods in which each instance has reached the server. */
   private readonly reachable = new Map<string, { fromMs: number; toMs: number; isOver?: true }[]>();
 
@@ -114,13 +120,17 @@ export class StoredJobOracle {
         : `taken by ${instance ?? 'no instance'}`;
       const untilMs = this.report.now() - (Date.now() - tickMs) + TRACE_TAIL_MS;
       const detail = `lacks ${timeOf(tickMs)}, ${why}`;
-      return { kind: phantom ? 'false-skip' : 'job-unreported', subject, detail, untilMs };
+      const latest = this.latestStarts.get(subject);
+      const isBacklog =
+        latest !== undefined && latest.tickMs <= tickMs && Date.now() - latest.atMs < BACKLOG_GAP_MS;
+      return { kind: phantom ? 'false-skip' : 'job-unreported', subject, detail, untilMs, isBacklog };
     });
   }
 
   private start(run: Run, instance: string, atMs: number): void {
     const { report } = this;
     report.counts.storedRuns++;
+    this.latestStarts.set(run.job, { tickMs: run.tickMs, atMs });
     if (run.startedMs !== undefined)
       report.violate(
         'job-repeated',
