@@ -54,11 +54,11 @@ export class SharedRules {
     };
   }
 
-  /** Withdraws the report, because the next deployment may have other rules. Undefined if there is none. */
-  close(): Promise<unknown> | undefined {
+  /** Withdraws the report, because the next deployment may have other rules. The shutdown does not wait for that. */
+  close(): void {
     this.isClosed = true;
     this.timer?.clear();
-    return this.exchange?.write('queue-rules', [], REPORT_DELAY_MS);
+    void this.exchange?.write('queue-rules', [], REPORT_DELAY_MS);
   }
 
   private publishAfter(delayMs: number): void {

@@ -47,6 +47,10 @@ async function deadLetter(queue: string, data: unknown = {}): Promise<string> {
   return id;
 }
 
+/** Selects the script that deletes a full batch. */
+const isPurgeOf = (queue: string) => (words: readonly string[]) =>
+  words[0] === 'evalsha' && words.join().includes(queue) && words.includes('100');
+
 it('lists dead letters in pages, with their errors and without control characters', async () => {
   expect(await run('dead mail')).toMatchObject({
     code: 0,
@@ -183,15 +187,28 @@ it('fails a first push after the shutdown as unavailable, also on a queue with a
   await expect(limited.push('late', 1)).rejects.toThrow(LockUnavailableError);
 });
 
+it('leaves no old message because newer ones arrive during a purge', async () => {
+  await using proxy = await FaultProxy.to(server.port);
+  await queues.pushAll(
+    'busy',
+    Array.from({ length: 150 }, (_, data) => ({ data, delay: '1h' })),
+  );
+  const held = proxy.holdReply(isPurgeOf('busy'));
+  const purging = run(`purge busy --yes --url ${proxy.url}`);
+  await held.arrived;
+  await queues.pushAll('busy', [{ data: 'new' }, { data: 'newer' }]);
+  held.release();
+  expect((await purging).output).toContain('Deleted 152');
+  expect(await queues.inspect('busy')).toMatchObject({ waiting: 0, delayed: 0 });
+});
+
 it('says how many messages an interrupted purge has deleted', async () => {
   await using proxy = await FaultProxy.to(server.port);
   await queues.pushAll(
     'long',
     Array.from({ length: 250 }, (_, data) => ({ data })),
   );
-  proxy.loseReply(
-    nth(2, (words) => words[0] === 'evalsha' && words.join().includes('long') && words.includes('100')),
-  );
+  proxy.loseReply(nth(2, isPurgeOf('long')));
   expect(await run(`purge long --yes --url ${proxy.url}`)).toMatchObject({
     code: 1,
     notes: expect.stringContaining('It had already finished 100 of the messages.'),

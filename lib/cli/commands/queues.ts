@@ -111,7 +111,7 @@ export async function purge(queues: QueueService, call: CommandCall, io: Command
   const count = waiting + delayed;
   const question = `Permanently delete ${countText(count, noun)} of ${quote(queue)}, and any that arrive meanwhile?`;
   const isConfirmed = count > 0 && (yes || (await io.confirm(question)));
-  const deleted = isConfirmed ? await queues.purge(target) : 0;
+  const deleted = isConfirmed ? await queues.purgeUntilEmpty(target) : 0;
   const failure =
     isConfirmed || count === 0
       ? `${quote(queue)} has no ${noun}s ${underPrefix(call)}, or consumers hold them.`

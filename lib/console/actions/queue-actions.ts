@@ -48,7 +48,7 @@ export class QueueActions {
       case 'redrive-queue':
         return this.redrive(action);
       case 'purge-queue': {
-        const count = await queues.purge(queue);
+        const count = await queues.purgeUntilEmpty(queue);
         return count > 0
           ? done(`Deleted ${countText(count, 'message')} of ${name}.`)
           : unchanged(`${name} has no waiting or delayed messages.`);

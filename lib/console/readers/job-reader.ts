@@ -39,9 +39,6 @@ export class JobReader {
   readonly stored: StoredJobIndex;
   private fullReadAtMs = -Infinity;
   private readAtMs = 0;
-  private hasFailed = false;
-  /** The times of the reads before and after the latest outage. */
-  private outage = { beforeMs: 0, afterMs: -Infinity };
 
   constructor(
     private readonly access: ServerAccess,
@@ -63,15 +60,15 @@ export class JobReader {
     return hasJobStore(this.access.kind);
   }
 
-  /** After an outage or a loss of data, a missing heartbeat proves nothing until the instances have had time to send one. */
-  get isSettling(): boolean {
-    return this.isAfterOutage || this.isAfterLoss;
+  /** After a loss of data, a missing heartbeat proves nothing until the instances have had time to send one. */
+  get isAfterLoss(): boolean {
+    return this.readAtMs - (this.logs.replicas.loss?.atMs ?? -Infinity) < REPLICA_TTL_MS;
   }
 
   /** The handlers of live instances, by name. */
   get handlers(): readonly string[] {
     const { replicas } = this.logs;
-    const live = replicas.all.filter(({ replica }) => replicas.isLive(replica, this.livenessMs));
+    const live = replicas.all.filter(({ replica }) => replicas.isLive(replica, this.readAtMs));
     return [...new Set(live.flatMap(({ replica }) => replicas.labelsOf(replica, HANDLER_LABEL)))].sort();
   }
 
@@ -89,12 +86,8 @@ export class JobReader {
     if (!this.isSupported) return 0;
     const startMs = this.clock.now();
     const isFull = startMs - this.fullReadAtMs >= FULL_READ_MS;
-    const followsFailure = this.hasFailed;
-    this.hasFailed = true;
     await (isFull ? this.logs.readAll() : this.logs.readChanges());
-    this.hasFailed = false;
     if (isFull) this.fullReadAtMs = startMs;
-    if (followsFailure) this.outage = { beforeMs: this.readAtMs, afterMs: this.logs.nowMs };
     this.readAtMs = this.logs.nowMs;
     return 1;
   }
@@ -150,12 +143,12 @@ export class JobReader {
   instancesOf({ name, stored }: JobSource): readonly string[] {
     return this.logs.replicas.withJob(
       stored ? HANDLER_LABEL + stored.definition.handler : name,
-      this.livenessMs,
+      this.readAtMs,
     );
   }
 
   livenessOf(source: JobSource): Liveness {
-    const isStopped = !source.stored && isStoppedEverywhere(source.name, this.logs.replicas, this.livenessMs);
+    const isStopped = !source.stored && isStoppedEverywhere(source.name, this.logs.replicas, this.readAtMs);
     const { isLive, isAfterLoss } = this;
     return { hasInstance: this.instancesOf(source).length > 0, isStopped, isLive, isAfterLoss };
   }
@@ -213,20 +206,7 @@ export class JobReader {
     return [...rows.values()].sort((a, b) => (a.replica < b.replica ? -1 : 1));
   }
 
-  private get isAfterOutage(): boolean {
-    return this.readAtMs - this.outage.afterMs < REPLICA_TTL_MS;
-  }
-
-  private get isAfterLoss(): boolean {
-    return this.readAtMs - (this.logs.replicas.loss?.atMs ?? -Infinity) < REPLICA_TTL_MS;
-  }
-
-  /** The time at which the heartbeats are judged. */
-  private get livenessMs(): number {
-    return this.isAfterOutage ? this.outage.beforeMs : this.readAtMs;
-  }
-
-  private readonly isLive = (replica: string): boolean => this.logs.replicas.isLive(replica, this.livenessMs);
+  private readonly isLive = (replica: string): boolean => this.logs.replicas.isLive(replica, this.readAtMs);
 
   private jobOf(source: JobSource, length: number): JobRow {
     const { name: job, state } = source;
