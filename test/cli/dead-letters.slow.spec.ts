@@ -150,10 +150,10 @@ it('purges a queue and its dead letters separately, after a confirmation with th
 
 it('follows the limits and the order that a running application has set for a queue', async () => {
   const limited = new QueueService(locks, { maxLength: 2, maxDead: 2, order: 'lifo' });
-  const ids = [];
+  const ids: string[] = [];
   for (const data of [1, 2]) {
     ids.push((await limited.push('scans', data)).id);
-    await limited.reject('scans', ids.at(-1));
+    await limited.reject('scans', ids.at(-1)!);
   }
   await limited.push('scans', 3);
   await until(
@@ -171,8 +171,8 @@ it('follows the limits and the order that a running application has set for a qu
     notes: expect.stringContaining('is full'),
   });
   const [first, second] = (await limited.listWaiting('scans')).messages;
-  expect((await run(`reject scans ${first.id} --yes`)).output).toContain('Moved');
-  expect((await run(`reject scans ${second.id} --yes`)).output).toContain('queue of "scans" is full');
+  expect((await run(`reject scans ${first?.id} --yes`)).output).toContain('Moved');
+  expect((await run(`reject scans ${second?.id} --yes`)).output).toContain('queue of "scans" is full');
   expect(await limited.inspect('scans')).toMatchObject({ dead: 2 });
 
   limited.onApplicationShutdown();

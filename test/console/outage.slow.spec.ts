@@ -113,5 +113,8 @@ it('shows each cause of failed reads once', async () => {
       : askServer(what, ...rest);
 
   const { problems } = (await (await ask('/state')).json()) as ConsoleState;
-  expect(problems.map((text) => text.split(': ').at(-1)).toSorted()).toEqual(['no table a', 'no table b']);
+  expect(problems.toSorted()).toEqual([
+    expect.stringContaining('no table a'),
+    expect.stringContaining('no table b'),
+  ]);
 });

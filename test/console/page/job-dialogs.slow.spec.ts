@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { Cron } from '@nestjs/schedule';
-import { Sharded } from 'nestjs-interlock';
+import { Sharded, type Shard } from 'nestjs-interlock';
 import type { Page } from 'playwright-core';
 import { until } from '../../support/until.js';
 import { button, redisConsole, useConsolePage } from './redis-console.js';
@@ -92,7 +92,7 @@ it('says why the failed run of a sharded job has no rerun', async () => {
   class Mailboxes {
     @Cron('* * * * * *')
     @Sharded({ group: 'mailboxes', shards: 2 })
-    async read(): Promise<void> {
+    async read(_shards: readonly Shard[]): Promise<void> {
       throw new Error('broken');
     }
   }

@@ -132,7 +132,8 @@ it('ends the stream of a user whom the guard no longer admits, and keeps that of
   const { ask, open } = await redisConsole({
     guard: {
       canActivate: (context) => {
-        if (signedOut.has(context.switchToHttp().getRequest().user.name)) throw new UnauthorizedException();
+        if (signedOut.has(context.switchToHttp().getRequest<{ user: { name: string } }>().user.name))
+          throw new UnauthorizedException();
         return true;
       },
     },
