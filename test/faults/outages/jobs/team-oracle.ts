@@ -53,7 +53,7 @@ export class TeamOracle {
       for (const { tick, outcome, reason, endedAt, missedTicks = 1 } of records) {
         if (!endedAt || outcome === 'done' || outcome === 'skipped') continue;
         if (oracle) oracle.accept(tick.getTime(), missedTicks);
-        else this.stored.accept(job, tick.getTime(), reason);
+        else this.stored.accept(job, tick.getTime(), missedTicks, reason);
       }
     });
     await Promise.allSettled(reads);

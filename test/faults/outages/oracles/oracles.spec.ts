@@ -331,6 +331,19 @@ describe('StoredJobOracle', () => {
     },
   );
 
+  it('counts exactly the ticks that one report covers', () => {
+    tell(0, {
+      ...failure,
+      job: 'stored',
+      tickMs: 2 * TICK_MS,
+      count: 2,
+      outcome: 'missed',
+      reason: 'not-started',
+    });
+    const missing = oracle.outstanding(0, 2 * TICK_MS).filter(({ subject }) => subject === 'stored');
+    expect(missing).toMatchObject([{ detail: expect.stringContaining('lacks 00:00:00') }]);
+  });
+
   it('lists the ticks of both recurring jobs while no run excuses them', () => {
     expect(kinds(0, 0)).toEqual(['job-unreported', 'job-unreported']);
   });

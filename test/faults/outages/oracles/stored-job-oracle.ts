@@ -61,14 +61,15 @@ export class StoredJobOracle {
     const why = event.type === 'failed' ? `: ${event.outcome}, ${String(event.reason)}` : '';
     this.report.note(job, `${instance} ${event.type} ${timeOf(tickMs)}${why}`);
     if (event.type === 'scheduled') run.isConfirmed = true;
-    else if (event.type === 'failed') this.accept(job, tickMs, event.reason);
+    else if (event.type === 'failed') this.accept(job, tickMs, event.count, event.reason);
     else if (event.type === 'ended') run.endedMs = atMs;
     else this.start(run, instance, atMs);
   }
 
-  /** Counts a failure as reported. */
-  accept(job: string, tickMs: number, reason: JobReason | undefined): void {
-    if (!ALERTS.includes(reason)) this.runOf(job, tickMs).isReported = true;
+  /** Counts a failure as reported. It covers `count` consecutive ticks, as when a job has fallen too far behind. */
+  accept(job: string, lastTickMs: number, count: number, reason: JobReason | undefined): void {
+    if (ALERTS.includes(reason)) return;
+    for (let back = 0; back < count; back++) this.runOf(job, lastTickMs - back * TICK_MS).isReported = true;
   }
 
   /** The jobs whose records may still change. */
