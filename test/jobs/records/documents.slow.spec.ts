@@ -1,10 +1,13 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { randomBytes } from 'node:crypto';
 import type { Provider } from '@nestjs/common';
+import { Cron } from '@nestjs/schedule';
+import { LeaderOnly, Sharded } from 'nestjs-interlock';
 import { sleep } from '../../../lib/common/time/timeouts.js';
 import type { LeaderApp } from '../../support/apps/leader-app.js';
 import { jobsOf, runHistory } from '../support/job-apps.js';
 import { JobFixture } from '../support/job-fixture.js';
+import { providerWith } from '../support/provider-with.js';
 import type { SimulatedDocuments } from '../support/simulated-documents.js';
 
 const DAILY = '0 3 * * *';
@@ -188,6 +191,24 @@ describe('beside an instance without records', () => {
     expect(fixture.alerts).toMatchObject([
       { id: 'a@2026-06-01T03:00:31Z', error: expect.stringContaining('No instance ran it.') },
     ]);
+  });
+
+  // An instance that has records looks the same while its heartbeats are missing, as after an outage.
+  it.each<[string, () => MethodDecorator]>([
+    ['leader', () => LeaderOnly()],
+    ['shard owner', () => Sharded({ group: 'parts', shards: 4 }) as MethodDecorator],
+  ])('the tick of a %s without heartbeats is reported, and not run by another instance', async (_, guard) => {
+    const job = () =>
+      providerWith([Cron(DAILY, { name: 'daily', timeZone: 'UTC' }), guard()], () =>
+        fixture.ran.push('daily'),
+      );
+    const recordless = await startRecordless(job());
+    const current = await fixture.apps.start(job());
+    await fixture.until('03:00:08');
+    await fixture.apps.stop(recordless);
+    await fixture.until('03:02:00');
+    expect(await runHistory(current, 'Job.run')).toEqual([expect.stringMatching(/^03:00:00 .* missed$/)]);
+    expect(fixture.ran).toEqual([]);
   });
 
   it('a run that outlasts keep is not caught up, and a dependent job waits for it', async () => {
