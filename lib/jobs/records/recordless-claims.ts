@@ -51,10 +51,10 @@ export class RecordlessClaims {
   async presumeRun(
     job: { readonly name: string },
     expired: readonly number[],
-    search?: () => Promise<void>,
+    search: () => Promise<void>,
   ): Promise<readonly number[]> {
     if (!this.arePossible) return [];
-    if (expired.some((tickMs) => tickMs > this.latestMs)) await search?.();
+    if (expired.some((tickMs) => tickMs > this.latestMs)) await search();
     const presumed = expired.filter((tickMs) => tickMs <= this.latestMs);
     const lastMs = presumed.at(-1);
     if (lastMs !== undefined && this.warned.get(job) !== presumed[0])

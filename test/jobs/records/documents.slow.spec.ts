@@ -211,6 +211,20 @@ describe('beside an instance without records', () => {
     expect(fixture.ran).toEqual([]);
   });
 
+  it('the old ticks that a leader without heartbeats may have run are reported instead of caught up', async () => {
+    const { apps } = fixture;
+    const leading = () =>
+      providerWith([Cron(DAILY, { name: 'led', timeZone: 'UTC' }), LeaderOnly()], () => undefined);
+    const providers = () => [leading(), fixture.job('daily', DAILY, { misfire: 'all' })];
+    await apps.stop(await apps.start(...providers()));
+    await apps.leapTo('2026-06-03T12:00:00Z');
+    await startRecordless(leading());
+    await apps.start(...providers());
+    await apps.pass(60_000);
+    expect(fixture.ran).toEqual([]);
+    expect(fixture.alerts).toMatchObject([{ job: 'daily', outcome: 'missed', missedTicks: 3 }]);
+  });
+
   it('a run that outlasts keep is not caught up, and a dependent job waits for it', async () => {
     const recordless: LeaderApp = await startRecordless(
       fixture.job('a', DAILY, { keep: '1m', work: lasting(() => recordless, 90_000) }),

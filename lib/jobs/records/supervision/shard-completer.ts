@@ -64,10 +64,7 @@ export class ShardCompleter {
       const mayRunLate =
         !tick.isManual && tick.left === allShards(tick.of) && this.late.mayRun(job, tick.tickMs);
       const endMs = mayRunLate ? Infinity : windowMs;
-      // An instance without records may have run the tick, or the job's timer was stopped at the time.
-      const needsNoRun =
-        !tick.isManual && (this.unrecorded.isPresumedRun(tick.tickMs) || job.wasStopped(tick.tickMs));
-      if (needsNoRun) continue;
+      if (!tick.isManual && job.wasStopped(tick.tickMs)) continue;
       if (tick.isManual && this.isMadeUpFor(job, tick)) covered.push(tick);
       else if (tick.ageMs >= endMs + HEARTBEAT_MS) await this.report(job, tick);
       else if (tick.ageMs >= endMs || own === 0n || this.mayHaveRun(job, tick.tickMs)) continue;
