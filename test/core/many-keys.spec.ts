@@ -171,6 +171,21 @@ describe('a call with many keys', () => {
     expect(error).toBeInstanceOf(LockTimeoutError);
     expect(error).toMatchObject({ message: expect.stringContaining('Increase wait') });
     expect(replica.events.filter(({ type }) => type === 'busy')).toMatchObject([{ unsent: true }]);
+    await rig.clock.advance(ROUND_TRIP_MS);
+    expect(await heldKeys(replica)).toEqual([]);
+  });
+
+  it('gives a claim that is sent in its grace period no further one', async () => {
+    const rig = new Rig();
+    const between = (inner: LockBackend): LockBackend =>
+      changed(inner, { claim: (claim) => rig.sleep(190).then(() => inner.claim(claim)) });
+    const replica = rig.replica({ between });
+    const call = replica.locks.acquire(keysUpTo(30), { wait: 35 });
+    expect(await rig.failure(35 + DEADLINE_GRACE_MS, call)).toMatchObject({
+      name: 'LockTimeoutError',
+      message: expect.stringContaining('only 1 of its 30 keys'),
+    });
+    await rig.clock.advance(1_000);
     expect(await heldKeys(replica)).toEqual([]);
   });
 

@@ -25,3 +25,6 @@ export type Refused =
   | { readonly kind: 'unavailable'; readonly certainty: Certainty; readonly error: Error }
   | { readonly kind: 'aborted'; readonly reason: unknown }
   | { readonly kind: 'closed' };
+
+/** A claim of a call with many keys was sent too late for its response to arrive within the call's grace period. */
+export const UNANSWERED: Refused = { kind: 'busy', busy: {} };
