@@ -28,6 +28,7 @@ export class CrashLink extends NetworkLink {
 
   override async start(context: BackendContext): Promise<void> {
     await this.monitor.start([this]);
+    this.crash.onStart();
     await super.start(context);
   }
 

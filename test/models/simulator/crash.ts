@@ -22,6 +22,8 @@ export class Crash {
   /** The holders at the crash that have not restored their leases. */
   private readonly forgotten = new Map<string, Pick<Grant, 'claim' | 'fence'>>();
   private hasGranted = false;
+  /** Whether a process has first connected after the crash, and so grants at once. */
+  private hasLateStart = false;
   /** The leases that must survive, by key and fencing token. */
   private readonly outlasting = new Set<string>();
 
@@ -63,12 +65,17 @@ export class Crash {
     });
   }
 
+  /** Call when a process has identified the server for the first time. */
+  onStart(): void {
+    this.hasLateStart ||= this.crashedAtMs < Infinity;
+  }
+
   /** Call before the server grants a lock. */
   onGrant(): void {
     if (this.crashedAtMs === Infinity || this.hasGranted) return;
     this.hasGranted = true;
-    if (!this.plan.isOnlyFault)
-      for (const { claim, fence } of this.forgotten.values()) this.onLost(claim.key, fence);
+    if (this.plan.isOnlyFault && !this.hasLateStart) return;
+    for (const { claim, fence } of this.forgotten.values()) this.onLost(claim.key, fence);
   }
 
   restore(grant: Grant, sinceUs: number): RenewOutcome {
