@@ -6,6 +6,7 @@ import { pipeline, Readable, type Duplex } from 'node:stream';
 import { ConflictException, Header, HttpCode, Next, Redirect, Res, StreamableFile } from '@nestjs/common';
 import {
   concat,
+  connectable,
   defer,
   EMPTY,
   finalize,
@@ -162,6 +163,21 @@ const OBSERVABLES = all({ isObservable: true }, [
     needs: ['empty'],
     coldTwin: COLD,
     run: ({ remote, route }) => remote.emit('event', route).pipe(map(() => DONE)),
+  },
+  {
+    // How soon `emit()` ends depends on the release of Nest. This one ends just after plain Nest has subscribed.
+    name: 'returns a connected Observable',
+    needs: ['empty'],
+    coldTwin: COLD,
+    run() {
+      const source = defer(async () => {
+        for (let microtasks = 0; microtasks < 3; microtasks++) await Promise.resolve();
+        return DONE;
+      });
+      const result = connectable(source, { connector: () => new Subject(), resetOnDisconnect: false });
+      result.connect();
+      return result;
+    },
   },
   {
     name: 'returns a Subject',

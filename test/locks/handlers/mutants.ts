@@ -28,7 +28,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a connectable Observable waits for its subscriber',
     transport: 'Express',
     setup: "@Locked above Nest's",
-    difference: 'returns emit() (async): the client sees {"status":500',
+    difference: 'returns a connected Observable (async): the client sees {"status":500',
     patches: [
       {
         file: 'locks/guarded-calls/started-observable.ts',
