@@ -24,9 +24,13 @@ describe('The console', () => {
     await page.getByRole('dialog').waitFor();
     expect(await barriers(page)).toEqual([]);
 
-    stub.show({ ...degraded, stale: {} });
+    stub.show({ ...degraded, stale: { sinceMs: degraded.atMs - 180_000 } });
     await show(page, VIEWS.overview);
     await page.getByText('This data is stale').waitFor();
+    expect(await barriers(page)).toEqual([]);
+
+    stub.show({ ...degraded, stale: {} });
+    await page.getByText('The lock server could not be read').waitFor();
     expect(await barriers(page)).toEqual([]);
   });
 
