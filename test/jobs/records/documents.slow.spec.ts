@@ -24,6 +24,10 @@ const fail = (): never => {
 const namesWith = (part: string): string[] =>
   [...documents.stored.keys()].filter((name) => name.includes(part));
 
+const sharded = () => Sharded({ group: 'parts', shards: 4 }) as MethodDecorator;
+const dailyJob = (guard: MethodDecorator): Provider =>
+  providerWith([Cron(DAILY, { name: 'daily', timeZone: 'UTC' }), guard], () => fixture.ran.push('daily'));
+
 async function fireEachSecond(job: string, replica: LeaderApp, seconds: number): Promise<void> {
   for (let second = 0; second < seconds; second++) {
     await fixture.apps.pass(1_000);
@@ -172,6 +176,41 @@ describe('job records in documents', () => {
   });
 });
 
+describe('beside an instance that an outage has removed from the list', () => {
+  /** Starts an instance that keeps its locks but sends no more heartbeats, and two healthy ones. */
+  async function startBesideSilent(guard: () => MethodDecorator, ...others: Provider[]) {
+    const { apps } = fixture;
+    await apps.leapTo('2026-06-02T02:58:00Z');
+    const silent = await apps.start(dailyJob(guard()));
+    const current = await apps.start(dailyJob(guard()), ...others);
+    await apps.pass(10_000);
+    apps.cut(silent, 'records');
+    await apps.passUntil('2026-06-02T02:59:30Z');
+    // The announcement of a new instance prunes the list.
+    const newest = await apps.start(dailyJob(guard()));
+    await apps.passUntil('2026-06-02T03:00:00Z');
+    return { current, newest };
+  }
+
+  it('an instance still runs its own shards of an overdue tick', async () => {
+    const { newest } = await startBesideSilent(sharded);
+    await fixture.apps.tick('daily', newest);
+    await fixture.apps.pass(30_000);
+    expect(fixture.ran).toEqual(['daily', 'daily']);
+  });
+
+  it('a job is skipped if that instance leads and has missed its dependency', async () => {
+    const { current } = await startBesideSilent(
+      () => LeaderOnly(),
+      fixture.job('b', DAILY, { after: 'Job.run' }),
+    );
+    await fixture.apps.tick('b', current);
+    await fixture.apps.pass(400_000);
+    expect(fixture.ran).toEqual([]);
+    expect(fixture.alerts).toMatchObject([{ job: 'b', outcome: 'skipped' }]);
+  });
+});
+
 describe('beside an instance without records', () => {
   async function startRecordless(...providers: Provider[]): Promise<LeaderApp> {
     fixture.apps.records = false;
@@ -193,22 +232,45 @@ describe('beside an instance without records', () => {
     ]);
   });
 
-  // An instance that has records looks the same while its heartbeats are missing, as after an outage.
+  // An instance that has records can look the same while its heartbeats are missing, as after an outage.
   it.each<[string, () => MethodDecorator]>([
     ['leader', () => LeaderOnly()],
-    ['shard owner', () => Sharded({ group: 'parts', shards: 4 }) as MethodDecorator],
+    ['shard owner', sharded],
   ])('the tick of a %s without heartbeats is reported, and not run by another instance', async (_, guard) => {
-    const job = () =>
-      providerWith([Cron(DAILY, { name: 'daily', timeZone: 'UTC' }), guard()], () =>
-        fixture.ran.push('daily'),
-      );
-    const recordless = await startRecordless(job());
-    const current = await fixture.apps.start(job());
+    const recordless = await startRecordless(dailyJob(guard()));
+    const current = await fixture.apps.start(dailyJob(guard()));
     await fixture.until('03:00:08');
     await fixture.apps.stop(recordless);
     await fixture.until('03:02:00');
     expect(await runHistory(current, 'Job.run')).toEqual([expect.stringMatching(/^03:00:00 .* missed$/)]);
     expect(fixture.ran).toEqual([]);
+  });
+
+  it('a tick is not run again if an instance of the same name had records before', async () => {
+    const { apps } = fixture;
+    await apps.leapTo('2026-06-02T02:59:00Z');
+    const earlier = await apps.startAs('recordless', dailyJob(sharded()));
+    const current = await apps.start(dailyJob(sharded()));
+    await apps.pass(10_000);
+    await apps.stop(earlier);
+    const recordless = await startRecordless(dailyJob(sharded()));
+    await apps.passUntil('2026-06-02T03:00:00Z');
+    await apps.tick('daily', recordless, current);
+    await apps.pass(5_000);
+    await apps.stop(recordless);
+    await apps.pass(60_000);
+    expect(fixture.ran).toEqual(['daily', 'daily']);
+  });
+
+  it('a dependent job runs after the tick of a leader without heartbeats', async () => {
+    const { apps } = fixture;
+    const recordless = await startRecordless(dailyJob(LeaderOnly()));
+    const current = await apps.start(dailyJob(LeaderOnly()), fixture.job('b', DAILY, { after: 'Job.run' }));
+    await fixture.until('03:00:00');
+    await apps.tick('daily', recordless);
+    await apps.tick('b', current);
+    await fixture.until('03:02:00');
+    expect(fixture.ran).toEqual(['daily', 'b 03:00:00']);
   });
 
   it('the old ticks that a leader without heartbeats may have run are reported instead of caught up', async () => {
