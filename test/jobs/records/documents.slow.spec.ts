@@ -192,11 +192,12 @@ describe('beside an instance that an outage has removed from the list', () => {
     return { current, newest };
   }
 
-  it('an instance still runs its own shards of an overdue tick', async () => {
-    const { newest } = await startBesideSilent(sharded);
+  it('an instance reports its own shards of an overdue tick', async () => {
+    const { current, newest } = await startBesideSilent(sharded);
     await fixture.apps.tick('daily', newest);
-    await fixture.apps.pass(30_000);
-    expect(fixture.ran).toEqual(['daily', 'daily']);
+    await fixture.apps.pass(120_000);
+    expect(await runHistory(current, 'Job.run')).toEqual(['03:00:00 cron 1 done', '03:00:00 cron 1 missed']);
+    expect(fixture.ran).toEqual(['daily']);
   });
 
   it('a job is skipped if that instance leads and has missed its dependency', async () => {
@@ -260,17 +261,6 @@ describe('beside an instance without records', () => {
     await apps.stop(recordless);
     await apps.pass(60_000);
     expect(fixture.ran).toEqual(['daily', 'daily']);
-  });
-
-  it('a dependent job runs after the tick of a leader without heartbeats', async () => {
-    const { apps } = fixture;
-    const recordless = await startRecordless(dailyJob(LeaderOnly()));
-    const current = await apps.start(dailyJob(LeaderOnly()), fixture.job('b', DAILY, { after: 'Job.run' }));
-    await fixture.until('03:00:00');
-    await apps.tick('daily', recordless);
-    await apps.tick('b', current);
-    await fixture.until('03:02:00');
-    expect(fixture.ran).toEqual(['daily', 'b 03:00:00']);
   });
 
   it('the old ticks that a leader without heartbeats may have run are reported instead of caught up', async () => {

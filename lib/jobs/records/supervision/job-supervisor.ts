@@ -222,7 +222,6 @@ export class JobSupervisor {
     const { logs, membership } = this.recorder;
     const { registry, context } = this.host;
     this.stops.observe(registry.all);
-    this.unrecorded.observeInstances();
     const { jobs: changed, hasNewMembers } = this.selector.changed();
     await logs.readJobs(namesOf(changed.filter((job) => !active.has(job))));
     this.failingSinceMs = undefined;

@@ -168,7 +168,6 @@ export class PendingRuns {
 
   private async statusOf(job: string, tickMs: number): Promise<ReturnType<typeof dependencyStatus>> {
     const status = this.recordedStatusOf(job, tickMs);
-    if (status === 'failed' && this.unrecorded.isOutcomeUnknown(job, tickMs)) return 'done';
     return status === 'done' && (await this.unrecorded.isRunning(job, tickMs)) ? 'open' : status;
   }
 }
