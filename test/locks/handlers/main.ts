@@ -15,9 +15,9 @@ if (values.mutant) {
 const { Comparison } = await import('./compare.js');
 const { GRPC } = await import('./grpc.js');
 const { SETUPS } = await import('./setups.js');
-const { EXPRESS, FASTIFY, GATEWAY, NODE, SSE, TCP } = await import('./transports.js');
+const { EXPRESS, FASTIFY, GATEWAY, HTTP_2, NODE, SSE, TCP } = await import('./transports.js');
 
-for (const transport of [EXPRESS, FASTIFY, NODE, SSE, GATEWAY, ...TCP, ...GRPC]) {
+for (const transport of [EXPRESS, FASTIFY, NODE, HTTP_2, SSE, GATEWAY, ...TCP, ...GRPC]) {
   if (!transport.name.includes(values.transport)) continue;
   const comparison = new Comparison(transport, ({ name }) => name.includes(values.handler));
   if (comparison.cells.length === 0) continue;
