@@ -1,36 +1,54 @@
-/** Lets a handler that awaits its Fastify reply end when the client leaves. */
+/** Lets a holder that awaits its Fastify reply end when the client leaves. */
 import type { ServerResponse } from 'node:http';
+import { findRequestScope } from '../../core/boundaries/request-scope.js';
+import { currentScope } from '../../core/context/context.js';
 import { isClosed, onClose } from './handler-response.js';
 
-type Then = (this: ThenableReply, onSent: () => void, onError?: (error: Error) => void) => void;
-
-interface ThenableReply {
+interface FastifyReply {
   readonly raw: ServerResponse;
-  then: Then;
+  hijack(): unknown;
+  send: (this: FastifyReply, ...args: unknown[]) => unknown;
+  then: (this: FastifyReply, onSent: () => void, onError?: (error: Error) => void) => void;
 }
 
 /**
- * Since Fastify 5.12.9, `return reply.send()` never settles if the client leaves before the end, so the handler would
- * hold its locks forever. Call this after the guards: hooks and guards rely on that to stop a request that they refuse.
+ * Since Fastify 5.12.9, `return reply.send()` never settles if the client leaves before the end, so its locks would be
+ * held forever. A holder therefore continues as if the client had left just after the last byte. Code without a lock is
+ * not affected.
  */
 export function settleOnDisconnect(response: unknown): void {
-  const reply = response as Partial<ThenableReply> | undefined;
-  if (typeof reply?.then === 'function' && reply.raw) reply.then = thenOrClosed;
+  if (!isFastifyReply(response)) return;
+  const { raw, send, then } = response;
+  const waiting = new Set<() => void>();
+  let wasSendCalled = false;
+
+  const resume = (): void => {
+    if (waiting.size === 0) return;
+    // This sets `reply.sent`, which code that has refused the request may check before it goes on.
+    response.hijack();
+    for (const settle of waiting) settle();
+  };
+  const check = (): void => {
+    // Until the reply has begun, a callback may still be working on it. The delay lets Fastify report an error first.
+    if (waiting.size > 0 && isClosed(raw) && (wasSendCalled || raw.headersSent)) setImmediate(resume);
+  };
+
+  response.send = function (...args) {
+    wasSendCalled = true;
+    check();
+    return send.apply(this, args);
+  };
+  response.then = function (onSent, onError) {
+    if (!currentScope() && !findRequestScope()?.holdsLocks) return then.call(this, onSent, onError);
+    const settle = (): void => void (waiting.delete(settle) && onSent());
+    waiting.add(settle);
+    then.call(this, settle, onError && ((error) => void (waiting.delete(settle) && onError(error))));
+    if (isClosed(raw)) check();
+    else if (waiting.has(settle)) onClose(raw, check);
+  };
 }
 
-const thenOrClosed: Then = function (onSent, onError) {
-  let isSettled = false;
-  const once =
-    <Args extends unknown[]>(callback: (...args: Args) => void) =>
-    (...args: Args): void => {
-      if (isSettled) return;
-      isSettled = true;
-      callback(...args);
-    };
-  (Object.getPrototypeOf(this) as ThenableReply).then.call(this, once(onSent), onError && once(onError));
-  if (isSettled) return;
-  // Fastify comes first, because it may have an error to report.
-  const settleLater = (): void => void setImmediate(once(onSent));
-  if (isClosed(this.raw)) settleLater();
-  else onClose(this.raw, settleLater);
-};
+function isFastifyReply(response: unknown): response is FastifyReply {
+  const reply = response as Partial<FastifyReply> | undefined;
+  return typeof reply?.then === 'function' && typeof reply.hijack === 'function';
+}

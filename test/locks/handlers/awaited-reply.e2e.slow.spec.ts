@@ -1,5 +1,7 @@
 /** A reply of Fastify is a thenable. Since 5.12.9, it does not settle if its client leaves before the end. */
+import type { ServerResponse } from 'node:http';
 import { Readable } from 'node:stream';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from '@jest/globals';
 import { Controller, Get, Inject, Res, UseInterceptors } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
@@ -9,6 +11,8 @@ import { adapterOf } from '../../support/apps/platforms.js';
 import { until } from '../../support/until.js';
 
 interface Reply {
+  readonly raw: ServerResponse;
+  readonly sent: boolean;
   send(body: unknown): Reply;
 }
 
@@ -20,6 +24,9 @@ function endlessFile(): Readable {
 
 @Controller()
 class Downloads {
+  reply: Reply | undefined;
+  readonly resumed: string[] = [];
+
   constructor(@Inject(LockService) private readonly locks: LockService) {}
 
   @Get('Locked')
@@ -44,23 +51,77 @@ class Downloads {
     await this.locks.using('export', { holdUntil: 'request' }, () => undefined);
     return reply.send(endlessFile());
   }
+
+  @Get('refusal')
+  @Locked('export')
+  async refuse(@Res() reply: Reply) {
+    await reply.send(endlessFile());
+    this.resumed.push(reply.sent ? 'sent' : 'not sent');
+  }
+
+  @Get('unlocked')
+  async unlocked(@Res() reply: Reply) {
+    this.reply = reply;
+    return reply.send(endlessFile());
+  }
+
+  @Get('callback')
+  @Locked('export')
+  async callback(@Res() reply: Reply) {
+    this.reply = reply;
+    return reply;
+  }
+}
+
+async function request(route: string) {
+  const module = await Test.createTestingModule({
+    imports: [LockModule.forRoot()],
+    controllers: [Downloads],
+  }).compile();
+  const app = closeLater(module.createNestApplication(await adapterOf('Fastify'), { logger: false }));
+  await app.listen(0, '127.0.0.1');
+  const [locks, downloads, client] = [module.get(LockService), module.get(Downloads), new AbortController()];
+  const begun = fetch(`${await app.getUrl()}/${route}`, { signal: client.signal }).catch(() => undefined);
+  const leave = async (): Promise<void> => {
+    client.abort();
+    await until(() => downloads.reply?.raw.destroyed !== false, 'the departure');
+    for (let turn = 0; turn < 10; turn++) await nextTurn();
+  };
+  const released = () => until(() => locks.gauges.held === 0, 'the release');
+  return { locks, downloads, begun, leave, released };
 }
 
 test.each(['Locked', 'LockInterceptor', 'using', 'holdUntil'])(
   'a handler that awaits its reply holds its lock of %s until the client leaves',
   async (route) => {
-    const module = await Test.createTestingModule({
-      imports: [LockModule.forRoot()],
-      controllers: [Downloads],
-    }).compile();
-    const app = closeLater(module.createNestApplication(await adapterOf('Fastify'), { logger: false }));
-    await app.listen(0, '127.0.0.1');
-    const locks = module.get(LockService);
-    const client = new AbortController();
-    const { body } = await fetch(`${await app.getUrl()}/${route}`, { signal: client.signal });
-    await body?.getReader().read();
+    const { locks, begun, leave, released } = await request(route);
+    await begun;
     expect(locks.gauges.held).toBe(1);
-    client.abort();
-    await until(() => locks.gauges.held === 0, 'the release');
+    await leave();
+    await released();
   },
 );
+
+test('a holder that continues finds its reply sent', async () => {
+  const { downloads, begun, leave, released } = await request('refusal');
+  await begun;
+  await leave();
+  await released();
+  expect(downloads.resumed).toEqual(['sent']);
+});
+
+test('a handler that leaves its reply to a callback keeps its lock until that has sent it', async () => {
+  const { locks, downloads, leave, released } = await request('callback');
+  await until(() => downloads.reply !== undefined, 'the call');
+  await leave();
+  expect(locks.gauges.held).toBe(1);
+  downloads.reply?.send('done');
+  await released();
+});
+
+test('the reply of a handler without a lock is not marked as sent', async () => {
+  const { downloads, begun, leave } = await request('unlocked');
+  await begun;
+  await leave();
+  expect(downloads.reply?.sent).toBe(false);
+});
