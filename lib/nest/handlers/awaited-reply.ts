@@ -2,12 +2,12 @@
 import type { ServerResponse } from 'node:http';
 import { findRequestScope } from '../../core/boundaries/request-scope.js';
 import { currentScope } from '../../core/context/context.js';
+import { watchCalls } from '../methods/method-wrapper.js';
 import { isClosed, onClose } from './handler-response.js';
 
 interface FastifyReply {
   readonly raw: ServerResponse;
   hijack(): unknown;
-  send: (this: FastifyReply, ...args: unknown[]) => unknown;
   then: (this: FastifyReply, onSent: () => void, onError?: (error: Error) => void) => void;
 }
 
@@ -18,9 +18,10 @@ interface FastifyReply {
  */
 export function settleOnDisconnect(response: unknown): void {
   if (!isFastifyReply(response)) return;
-  const { raw, send, then } = response;
+  const { raw, then } = response;
   const waiting = new Set<() => void>();
-  let wasSendCalled = false;
+  // `headersSent` stays false if the client has left before.
+  let hasBegun = false;
 
   const resume = (): void => {
     if (waiting.size === 0) return;
@@ -29,15 +30,16 @@ export function settleOnDisconnect(response: unknown): void {
     for (const settle of waiting) settle();
   };
   const check = (): void => {
-    // Until the reply has begun, a callback may still be working on it. The delay lets Fastify report an error first.
-    if (waiting.size > 0 && isClosed(raw) && (wasSendCalled || raw.headersSent)) setImmediate(resume);
+    // Until the reply has begun, a callback or a hook may still be working on it. The delay lets Fastify report an error.
+    if (waiting.size > 0 && (hasBegun || raw.headersSent) && isClosed(raw)) setImmediate(resume);
+  };
+  const begin = (): void => {
+    hasBegun = true;
+    check();
   };
 
-  response.send = function (...args) {
-    wasSendCalled = true;
-    check();
-    return send.apply(this, args);
-  };
+  watchCalls(raw, 'after', 'writeHead', begin);
+  raw.once('pipe', begin);
   response.then = function (onSent, onError) {
     if (!currentScope() && !findRequestScope()?.holdsLocks) return then.call(this, onSent, onError);
     const settle = (): void => void (waiting.delete(settle) && onSent());

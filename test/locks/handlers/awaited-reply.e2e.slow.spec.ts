@@ -73,12 +73,13 @@ class Downloads {
   }
 }
 
-async function request(route: string) {
+async function request(route: string, onSendHooks: (() => Promise<void>)[] = []) {
   const module = await Test.createTestingModule({
     imports: [LockModule.forRoot()],
     controllers: [Downloads],
   }).compile();
   const app = closeLater(module.createNestApplication(await adapterOf('Fastify'), { logger: false }));
+  for (const hook of onSendHooks) app.getHttpAdapter().getInstance().addHook('onSend', hook);
   await app.listen(0, '127.0.0.1');
   const [locks, downloads, client] = [module.get(LockService), module.get(Downloads), new AbortController()];
   const begun = fetch(`${await app.getUrl()}/${route}`, { signal: client.signal }).catch(() => undefined);
@@ -117,6 +118,21 @@ test('a handler that leaves its reply to a callback keeps its lock until that ha
   expect(locks.gauges.held).toBe(1);
   downloads.reply?.send('done');
   await released();
+});
+
+test('the hooks of a reply whose client has left all run under the lock', async () => {
+  const slow = Promise.withResolvers<void>();
+  const held: number[] = [];
+  const { locks, downloads, leave, released } = await request('callback', [
+    () => slow.promise,
+    async (): Promise<void> => void held.push(locks.gauges.held),
+  ]);
+  await until(() => downloads.reply !== undefined, 'the call');
+  downloads.reply?.send('done');
+  await leave();
+  slow.resolve();
+  await released();
+  expect(held).toEqual([1]);
 });
 
 test('the reply of a handler without a lock is not marked as sent', async () => {
