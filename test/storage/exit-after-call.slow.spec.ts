@@ -126,7 +126,7 @@ describe('a process that exits as soon as its call resolves has woken', () => {
         'nack',
         async (queues) => {
           const message = await deliver(queues);
-          return () => message.nack();
+          return () => message.nack({ delay: 0 });
         },
       ],
       [
