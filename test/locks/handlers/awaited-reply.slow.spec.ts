@@ -13,7 +13,7 @@ import { until } from '../../support/until.js';
 interface Reply {
   readonly raw: ServerResponse;
   readonly sent: boolean;
-  send(body: unknown): Reply;
+  send(body: unknown): PromiseLike<void>;
 }
 
 function endlessFile(): Readable {
@@ -79,7 +79,8 @@ async function request(route: string, onSendHooks: (() => Promise<void>)[] = [])
     controllers: [Downloads],
   }).compile();
   const app = closeLater(module.createNestApplication(await adapterOf('Fastify'), { logger: false }));
-  for (const hook of onSendHooks) app.getHttpAdapter().getInstance().addHook('onSend', hook);
+  const fastify = app.getHttpAdapter().getInstance() as { addHook(name: string, hook: unknown): void };
+  for (const hook of onSendHooks) fastify.addHook('onSend', hook);
   await app.listen(0, '127.0.0.1');
   const [locks, downloads, client] = [module.get(LockService), module.get(Downloads), new AbortController()];
   const begun = fetch(`${await app.getUrl()}/${route}`, { signal: client.signal }).catch(() => undefined);
@@ -116,7 +117,7 @@ test('a handler that leaves its reply to a callback keeps its lock until that ha
   await until(() => downloads.reply !== undefined, 'the call');
   await leave();
   expect(locks.gauges.held).toBe(1);
-  downloads.reply?.send('done');
+  void downloads.reply?.send('done');
   await released();
 });
 
@@ -128,7 +129,7 @@ test('the hooks of a reply whose client has left all run under the lock', async 
     async (): Promise<void> => void held.push(locks.gauges.held),
   ]);
   await until(() => downloads.reply !== undefined, 'the call');
-  downloads.reply?.send('done');
+  void downloads.reply?.send('done');
   await leave();
   slow.resolve();
   await released();
