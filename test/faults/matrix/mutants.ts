@@ -192,6 +192,12 @@ export const MUTANTS: readonly Mutant[] = [
         find: 'new RequestLimiter(this.clock, capacity,',
         replace: 'new RequestLimiter(this.clock, capacity * Infinity,',
       },
+      // The batches of Redis have a limit of their own.
+      {
+        file: 'core/backend-calls/group-commit.ts',
+        find: 'this.entries >= MAX_PIPELINED_ENTRIES',
+        replace: 'this.entries >= MAX_PIPELINED_ENTRIES * Infinity',
+      },
     ],
   },
   {
