@@ -140,6 +140,8 @@ export class FailoverScenario {
     await until(() => waiters.gauges.waiting + settled() >= HOLDERS, 'all callers wait');
     const probes = await target.keys('probe', 10);
     const lateKeys = await target.keys('late', LATE);
+    // A holder restores a lost lock if its slot of a cluster has never had a fencing token, so each gets one.
+    for (const key of lateKeys) await holders.using(key, () => undefined);
     this.faultAtMs = this.clock.now();
     const probing = this.probe(prober, probes);
     let late = 0;
