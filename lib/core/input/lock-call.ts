@@ -34,6 +34,8 @@ export interface LockCall {
 export interface LastingLease {
   /** Replaces the service's identity in the owner ID. At most 93 characters that are valid in an owner ID. */
   readonly identity?: string | undefined;
+  /** One upper-case letter that ends the owner ID. */
+  readonly ownerSuffix?: string | undefined;
   /** The renewal interval, if shorter than a third of the TTL. */
   readonly renewEveryMs?: number | undefined;
   /** See `Claim.keyAgeMs`. */

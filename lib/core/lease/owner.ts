@@ -18,10 +18,13 @@ export class OwnerIds {
     return owner?.includes(this.nonce) === true;
   }
 
-  /** @param identity replaces the service's identity for this acquisition */
-  next(identity?: string): string {
+  /**
+   * @param identity replaces the service's identity for this acquisition
+   * @param suffix follows the counter
+   */
+  next(identity?: string, suffix = ''): string {
     const stem = identity === undefined ? this.stem : identity + this.nonce;
-    return stem + (++this.counter).toString(36);
+    return stem + (++this.counter).toString(36) + suffix;
   }
 }
 

@@ -14,6 +14,20 @@ export function withRecordingMarker(identity: string): string {
   return identity + MARKER;
 }
 
+/**
+ * Marks the group locks of instances that are configured to record their runs, because an outage can remove them from
+ * the list of instances. It ends the owner ID, because everything before the last `~` is the name of a leader.
+ */
+const SUFFIX = 'R';
+
+export function recordingSuffixOn(backend: string): string | undefined {
+  return BACKENDS.has(backend) ? SUFFIX : undefined;
+}
+
+export function hasRecordingSuffix(owner: string): boolean {
+  return owner.endsWith(SUFFIX);
+}
+
 export class RecordlessClaims {
   /** Whether recordless instances can exist on this backend. */
   readonly arePossible: boolean;

@@ -4,6 +4,8 @@ import { CLOSING, skipCall, UNTRACKED, type JobTracker } from './job-tracker.js'
 
 /** The parts of a job runtime that such code calls. */
 export interface SharedJobs<Tick> extends JobTracker {
+  /** Tells other instances whether the holder of a group's lock records its runs. */
+  readonly ownerSuffix: string | undefined;
   runTick(call: Tick): Promise<unknown>;
   poll(): Promise<void>;
 }

@@ -192,12 +192,22 @@ describe('beside an instance that an outage has removed from the list', () => {
     return { current, newest };
   }
 
-  it('an instance reports its own shards of an overdue tick', async () => {
+  it('an instance runs its own shards of an overdue tick', async () => {
     const { current, newest } = await startBesideSilent(sharded);
     await fixture.apps.tick('daily', newest);
     await fixture.apps.pass(120_000);
-    expect(await runHistory(current, 'Job.run')).toEqual(['03:00:00 cron 1 done', '03:00:00 cron 1 missed']);
-    expect(fixture.ran).toEqual(['daily']);
+    expect(await runHistory(current, 'Job.run')).toEqual([
+      '03:00:00 cron 1 done',
+      '03:00:00 cron 1 done',
+      '03:00:00 cron 1 missed',
+    ]);
+    expect(fixture.ran).toEqual(['daily', 'daily']);
+  });
+
+  it('the tick that it has missed as the leader is reported', async () => {
+    const { current } = await startBesideSilent(() => LeaderOnly());
+    await fixture.apps.pass(400_000);
+    expect(await runHistory(current, 'Job.run')).toEqual([expect.stringMatching(/^03:00:00 .* missed$/)]);
   });
 
   it('a job is skipped if that instance leads and has missed its dependency', async () => {
@@ -233,18 +243,29 @@ describe('beside an instance without records', () => {
     ]);
   });
 
-  // An instance that has records can look the same while its heartbeats are missing, as after an outage.
   it.each<[string, () => MethodDecorator]>([
     ['leader', () => LeaderOnly()],
     ['shard owner', sharded],
-  ])('the tick of a %s without heartbeats is reported, and not run by another instance', async (_, guard) => {
+  ])('the tick of such a %s is neither reported nor run by another instance', async (_, guard) => {
     const recordless = await startRecordless(dailyJob(guard()));
     const current = await fixture.apps.start(dailyJob(guard()));
     await fixture.until('03:00:08');
     await fixture.apps.stop(recordless);
     await fixture.until('03:02:00');
-    expect(await runHistory(current, 'Job.run')).toEqual([expect.stringMatching(/^03:00:00 .* missed$/)]);
-    expect(fixture.ran).toEqual([]);
+    expect([await runHistory(current, 'Job.run'), fixture.ran]).toEqual([[], []]);
+  });
+
+  it('a job runs after the tick of such a leader', async () => {
+    const recordless = await startRecordless(dailyJob(LeaderOnly()));
+    const current = await fixture.apps.start(
+      dailyJob(LeaderOnly()),
+      fixture.job('b', DAILY, { after: 'Job.run' }),
+    );
+    await fixture.until('03:00:00');
+    await fixture.apps.tick('daily', recordless, current);
+    await fixture.apps.tick('b', current);
+    await fixture.apps.pass(400_000);
+    expect([fixture.ran, fixture.alerts]).toEqual([['daily', 'b 03:00:00'], []]);
   });
 
   it('a tick is not run again if an instance of the same name had records before', async () => {
@@ -263,7 +284,7 @@ describe('beside an instance without records', () => {
     expect(fixture.ran).toEqual(['daily', 'daily']);
   });
 
-  it('the old ticks that a leader without heartbeats may have run are reported instead of caught up', async () => {
+  it('the old ticks that such a leader may have run are not caught up', async () => {
     const { apps } = fixture;
     const leading = () =>
       providerWith([Cron(DAILY, { name: 'led', timeZone: 'UTC' }), LeaderOnly()], () => undefined);
@@ -274,7 +295,6 @@ describe('beside an instance without records', () => {
     await apps.start(...providers());
     await apps.pass(60_000);
     expect(fixture.ran).toEqual([]);
-    expect(fixture.alerts).toMatchObject([{ job: 'daily', outcome: 'missed', missedTicks: 3 }]);
   });
 
   it('a run that outlasts keep is not caught up, and a dependent job waits for it', async () => {

@@ -64,12 +64,15 @@ export class ShardCompleter {
       const mayRunLate =
         !tick.isManual && tick.left === allShards(tick.of) && this.late.mayRun(job, tick.tickMs);
       const endMs = mayRunLate ? Infinity : windowMs;
-      if (!tick.isManual && job.wasStopped(tick.tickMs)) continue;
+      // An instance without records may have run the tick, or the job's timer was stopped at the time.
+      const needsNoRun =
+        !tick.isManual && (this.unrecorded.mayHaveRun(tick.tickMs) || job.wasStopped(tick.tickMs));
+      if (needsNoRun) continue;
       if (tick.isManual && this.isMadeUpFor(job, tick)) covered.push(tick);
       else if (tick.ageMs >= endMs + HEARTBEAT_MS) await this.report(job, tick);
       else if (tick.ageMs >= endMs || own === 0n || this.mayHaveRun(job, tick.tickMs)) continue;
       else if (tick.isManual) await this.requestRest(job, shards, tick);
-      else if (wallNowMs() - tick.tickMs >= SETTLE_MS && !this.unrecorded.mayHaveRun(tick.tickMs)) {
+      else if (wallNowMs() - tick.tickMs >= SETTLE_MS) {
         const skipped = await this.skipBusy(job, tick, own);
         if ((own & ~skipped) !== 0n) due.push(tick.tickMs);
       }
