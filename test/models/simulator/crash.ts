@@ -24,8 +24,8 @@ export class Crash {
   private hasGranted = false;
   /** Whether a process has first connected after the crash, and so grants at once. */
   private hasLateStart = false;
-  /** The leases that must survive, by key and fencing token. */
-  private readonly outlasting = new Set<string>();
+  /** The time that each lease had left at the crash, by key and fencing token, if that was the only fault. */
+  private readonly leftMs = new Map<string, number>();
 
   /** @param onLost called for a lease that can no longer be restored, which excuses an overlap */
   constructor(
@@ -95,11 +95,16 @@ export class Crash {
 
   /** @param wasEvicted whether an operator has released the lease */
   check(wasEvicted: (key: string, fence: bigint) => boolean): void {
+    const { maxConcurrency, callTimeoutMs } = this.world.plan;
+    // Unlike a renewal, a release waits in the limiter, whose slots the requests of the downtime keep until they time out.
+    const releaseDelayMs = maxConcurrency === Infinity ? 0 : callTimeoutMs;
     for (const { name, records, losses } of this.world.processes) {
-      for (const { lease, isFirm, fromMs } of records) {
+      for (const { lease, isFirm, fromMs, endedAtMs = Infinity } of records) {
         const id = `${lease.key} ${lease.fence}`;
-        if (!isFirm || lease.keys.length > 1 || fromMs > this.crashedAtMs || !this.outlasting.has(id))
-          continue;
+        const isReleasedEarly = endedAtMs < this.crashedAtMs + OUTLASTING_MS;
+        const isOutlasting =
+          (this.leftMs.get(id) ?? 0) > OUTLASTING_MS + (isReleasedEarly ? releaseDelayMs : 0);
+        if (!isFirm || lease.keys.length > 1 || fromMs > this.crashedAtMs || !isOutlasting) continue;
         if (losses.includes(id) && !wasEvicted(lease.key, lease.fence))
           this.world.reportViolation(`C2: ${name} lost ${id} in a crash that it could have survived`);
       }
@@ -113,7 +118,6 @@ export class Crash {
     if (!this.plan.isOnlyFault) return;
     for (const { records } of this.world.processes)
       for (const { lease, isOver, untilMs } of records)
-        if (!isOver && untilMs > this.crashedAtMs + OUTLASTING_MS)
-          this.outlasting.add(`${lease.key} ${lease.fence}`);
+        if (!isOver) this.leftMs.set(`${lease.key} ${lease.fence}`, untilMs - this.crashedAtMs);
   }
 }
