@@ -125,10 +125,11 @@ describe('a ttl that ends before the delay of its message', () => {
   });
 });
 
+// The leases that these tests hold are long, because they run on the real clock and a stall must not end them.
 describe('a duration that was meant in seconds', () => {
   it('is named at startup on every decorator and interceptor', async () => {
     class Orders {
-      @Locked('order:<id>', { ttl: 30, wait: 5, atMost: 300 })
+      @Locked('order:<id>', { ttl: 86_400, wait: 5, atMost: 86_400 })
       async settle(id: string): Promise<string> {
         return id;
       }
@@ -161,12 +162,12 @@ describe('a duration that was meant in seconds', () => {
 
     expect(unitWarnings().sort()).toEqual([
       'atMost of Orders.report: 600',
-      'atMost of Orders.settle: 300',
+      'atMost of Orders.settle: 86400',
       'backoff of Orders.send: 10',
       'minHold of Orders.remind: 3600',
       'retry.backoff of Orders.report: 30',
       'timeout of Orders.send: 120',
-      'ttl of Orders.settle: 30',
+      'ttl of Orders.settle: 86400',
       'ttl of the interceptor on "cart:<params.id>": 60',
       'ttl of the shards "rows": 300',
       'visibility of Orders.send: 60',
@@ -204,14 +205,14 @@ describe('a duration that was meant in seconds', () => {
     const locks = await start({ imports: features() });
     const [queues, signals, jobs] = [app.get(QueueService), app.get(SignalService), app.get(JobService)];
     for (const name of ['a', 'b']) {
-      await locks.using(name, { ttl: 600 }, (lease) => lease.extend(900));
+      await locks.using(name, { ttl: 86_400 }, (lease) => lease.extend(86_400));
       await (await locks.acquire(name, { wait: 10 })).release();
       await (await locks.tryAcquire(name, { minHold: 1 }))?.release();
       await locks.once(name, { within: 86_400 }, nothing);
       await locks.singleFlight(name, { cached: () => 1, wait: 30 }, () => 2);
-      await queues.push(name, 1, { ttl: 3_600, dedupe: { id: name, ttl: 300 } });
-      const message = await queues.take(name, { wait: 20, visibility: 600 });
-      await message?.extend(900);
+      await queues.push(name, 1, { ttl: 86_400, dedupe: { id: name, ttl: 300 } });
+      const message = await queues.take(name, { wait: 20, visibility: 86_400 });
+      await message?.extend(86_400);
       await message?.nack({ delay: 60 });
       await queues.push(name, 1, { delay: 300 });
       await signals.broadcast(name, null, { remember: 600 });
@@ -224,17 +225,17 @@ describe('a duration that was meant in seconds', () => {
     }
 
     expect(unitWarnings()).toEqual([
-      'ttl of using() or wrap(): 600',
-      'ttl of extend(): 900',
+      'ttl of using() or wrap(): 86400',
+      'ttl of extend(): 86400',
       'wait of acquire(): 10',
       'minHold of tryAcquire(): 1',
       'within of once(): 86400',
       'wait of singleFlight(): 30',
-      'ttl of push(): 3600',
+      'ttl of push(): 86400',
       'dedupe.ttl of push(): 300',
       'wait of take(): 20',
-      'visibility of take(): 600',
-      'visibility of extend(): 900',
+      'visibility of take(): 86400',
+      'visibility of extend(): 86400',
       'delay of nack(): 60',
       'delay of push(): 300',
       'remember of broadcast(): 600',
@@ -248,7 +249,7 @@ describe('a duration that was meant in seconds', () => {
   });
 
   it('is not suspected behind a unit, or a usual number of milliseconds', async () => {
-    const locks = await start({}, { ttl: '500ms', wait: 250, localHandoff: 5 });
+    const locks = await start({}, { ttl: '86400ms', wait: 250, localHandoff: 5 });
     const usual = [
       { ttl: 30_000 },
       { ttl: 1_500 },

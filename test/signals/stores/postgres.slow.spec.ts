@@ -5,9 +5,6 @@ import { PostgresServer } from '../../support/servers/postgres-server.js';
 import { sqlEntries } from '../support/signal-entries.js';
 import { describeSignals } from './signals-suite.js';
 
-/** A hundred concurrent statements are slow on a loaded machine. */
-const settings = { ttl: '15s', callTimeout: '5s' } as const;
-
 let server: PostgresServer;
 let bouncer: Pgbouncer;
 
@@ -20,7 +17,6 @@ describeSignals('PostgreSQL', {
   close: () => server.stop(),
   create: () => postgres(server.url, { schema: 'public', max: 3 }),
   entries,
-  settings,
   processes: () => ({ url: server.url }),
 });
 
@@ -37,6 +33,5 @@ if (!IS_SAMPLED)
     },
     create: () => postgres(bouncer.url, { schema: 'public', max: 3 }),
     entries,
-    settings,
     processes: () => ({ url: bouncer.url }),
   });
