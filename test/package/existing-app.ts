@@ -167,7 +167,11 @@ async function checkRace(
 ): Promise<void> {
   const printed = blocksOf(textOf('docs/guides/check-your-locks.md'), 'sh').join('');
   const step = printed.replace(':3000/', `:${first.port}/`).replace(':3001/', `:${second.port}/`);
-  const output = await run('env', [`DATABASE_URL=${databaseUrl}`, 'bash', '-ec', step], { cwd: folder });
+  // The job runs every second, so on a slow machine its ticks would push the manual run out of the history.
+  const flags = '--url "$DATABASE_URL" --schema locks --prefix shop';
+  const control = (action: string): string => `npx nestjs-interlock ${action} SeatsService.report ${flags}`;
+  const script = [control('pause'), step, control('resume')].join('\n');
+  const output = await run('env', [`DATABASE_URL=${databaseUrl}`, 'bash', '-ec', script], { cwd: folder });
   assert.match(output, /^Releasing .*\n(201\n410|410\n201)$/m);
   assert.match(output, /SeatsService\.report\S+ +manual .* done/);
 }
