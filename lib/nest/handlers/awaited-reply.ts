@@ -40,14 +40,22 @@ export function settleOnDisconnect(response: unknown): void {
 
   watchCalls(raw, 'after', 'writeHead', begin);
   raw.once('pipe', begin);
-  response.then = function (onSent, onError) {
-    if (!currentScope() && !findRequestScope()?.holdsLocks) return then.call(this, onSent, onError);
+  // V8 allocates a function that is assigned to a property as long-lived, which would keep every reply until a major GC.
+  const settlingThen: FastifyReply['then'] = function (onSent, onError) {
+    if (!isHolder()) return then.call(this, onSent, onError);
     const settle = (): void => void (waiting.delete(settle) && onSent());
     waiting.add(settle);
     then.call(this, settle, onError && ((error) => void (waiting.delete(settle) && onError(error))));
     if (isClosed(raw)) check();
     else if (waiting.has(settle)) onClose(raw, check);
   };
+  response.then = settlingThen;
+}
+
+function isHolder(): boolean {
+  if (currentScope()) return true;
+  const request = findRequestScope();
+  return request !== undefined && (request.holdsLocks || request.acquiredLeases > 0);
 }
 
 function isFastifyReply(response: unknown): response is FastifyReply {

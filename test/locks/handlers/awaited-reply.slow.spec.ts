@@ -46,6 +46,18 @@ class Downloads {
     return this.locks.using('export', async () => void (await reply.send(endlessFile())));
   }
 
+  @Get('acquire')
+  async acquired(@Res() reply: Reply) {
+    await using _ = await this.locks.acquire('export');
+    await reply.send(endlessFile());
+  }
+
+  @Get('released')
+  async released(@Res() reply: Reply) {
+    await (await this.locks.acquire('export')).release();
+    return this.unlocked(reply);
+  }
+
   @Get('holdUntil')
   async untilRequest(@Res() reply: Reply) {
     await this.locks.using('export', { holdUntil: 'request' }, () => undefined);
@@ -93,7 +105,7 @@ async function request(route: string, onSendHooks: (() => Promise<void>)[] = [])
   return { locks, downloads, begun, leave, released };
 }
 
-test.each(['Locked', 'LockInterceptor', 'using', 'holdUntil'])(
+test.each(['Locked', 'LockInterceptor', 'using', 'acquire', 'holdUntil'])(
   'a handler that awaits its reply holds its lock of %s until the client leaves',
   async (route) => {
     const { locks, begun, leave, released } = await request(route);
@@ -136,9 +148,12 @@ test('the hooks of a reply whose client has left all run under the lock', async 
   expect(held).toEqual([1]);
 });
 
-test('the reply of a handler without a lock is not marked as sent', async () => {
-  const { downloads, begun, leave } = await request('unlocked');
-  await begun;
-  await leave();
-  expect(downloads.reply?.sent).toBe(false);
-});
+test.each(['unlocked', 'released'])(
+  'the reply of a handler without a lock is not marked as sent: %s',
+  async (route) => {
+    const { downloads, begun, leave } = await request(route);
+    await begun;
+    await leave();
+    expect(downloads.reply?.sent).toBe(false);
+  },
+);
