@@ -30,6 +30,8 @@ export class GuardedProcess {
       cwd: folder,
       stdio: ['pipe', 'pipe', 'ignore'],
     });
+    // A scenario that has timed out may restart a server whose folder is gone. Nothing else handles that error.
+    await once(guard, 'spawn');
     countServer(guard);
     const [line] = (await once(createInterface(guard.stdout), 'line')) as [string];
     return new GuardedProcess(guard, Number(line));

@@ -162,6 +162,7 @@ export class RedisServer implements AsyncDisposable {
       env: { ...process.env, ...this.environment },
       stdio: ['pipe', 'pipe', 'ignore'],
     });
+    await once(guard, 'spawn');
     countServer(guard);
     this.guard = guard;
     const [line] = (await once(createInterface(guard.stdout), 'line')) as [string];

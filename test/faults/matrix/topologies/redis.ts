@@ -24,7 +24,8 @@ const FILLERS = 20_000;
 /** More than the kernel buffers for a loopback connection. */
 const BACKLOG_BYTES = 32 * 2 ** 20;
 /** Matches the errors for a connection that was just lost. */
-const DISCONNECTED = 'cannot be reached|not respond|no connection|retries per request|isn.t writeable';
+const DISCONNECTED =
+  'cannot be reached|not respond|no connection|connection was closed|retries per request|isn.t writeable';
 
 /** The fault injection shared by all Redis topologies. */
 export abstract class RedisTopology implements Topology, Servers {
