@@ -15,6 +15,11 @@ const CLOSED = '0';
 export class ProcessEpochKey {
   private lease: Lease | undefined;
   private opening: Promise<void> | undefined;
+  /**
+   * Whether the latest advance has failed. A claim whose response is lost stays tracked until an advance succeeds, so no
+   * further one is sent meanwhile, or they would pile up during an outage.
+   */
+  private isAdvanceOwed = false;
   revision = CLOSED;
 
   constructor(
@@ -30,7 +35,7 @@ export class ProcessEpochKey {
   }
 
   get isOpen(): boolean {
-    return this.revision !== CLOSED;
+    return this.revision !== CLOSED && !this.isAdvanceOwed;
   }
 
   get condition(): Compare {
@@ -51,7 +56,7 @@ export class ProcessEpochKey {
   }
 
   open(): Promise<void> {
-    this.opening ??= this.create().finally(() => {
+    this.opening ??= (this.isAdvanceOwed ? this.advance() : this.create()).finally(() => {
       this.opening = undefined;
     });
     return this.opening;
@@ -59,6 +64,16 @@ export class ProcessEpochKey {
 
   /** Invalidates all claims in flight. */
   async advance(): Promise<void> {
+    try {
+      await this.rewrite();
+      this.isAdvanceOwed = false;
+    } catch (error) {
+      this.isAdvanceOwed = true;
+      throw error;
+    }
+  }
+
+  private async rewrite(): Promise<void> {
     const { name: key, revision } = this;
     const advance = { requestPut: { key, ignoreLease: true, ignoreValue: true } };
     try {

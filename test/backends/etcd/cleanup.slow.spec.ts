@@ -153,6 +153,22 @@ describe('after an unknown outcome', () => {
     expect(await fixture.entries()).toEqual([]);
   });
 
+  it('no further claim is sent until a delayed one has been invalidated', async () => {
+    await using fixture = new EtcdFixture(server);
+    const { backend } = await fixture.client();
+    await backend.release(await granted(backend, fixture.claim()));
+    intercept('KV/Txn', () => failWith(TIMED_OUT), Infinity);
+    const [first, second] = [fixture.claim(), fixture.claim()];
+    await failureOf(backend.claim(first));
+    await failureOf(backend.abandon(first));
+    await failureOf(backend.claim(second));
+    // It needs no request, so nothing of it remains to be retried during the outage.
+    await backend.abandon(second);
+    jest.restoreAllMocks();
+    await granted(backend, fixture.claim());
+    expect(await fixture.entries()).toHaveLength(1);
+  });
+
   describe('a delayed claim does not revive the lock that its retry acquired', () => {
     async function acquireWithRetry(fixture: EtcdFixture) {
       const { backend } = await fixture.client();
