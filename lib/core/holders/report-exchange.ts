@@ -53,7 +53,11 @@ export class ReportExchange {
       await previous;
       await store.write(`${this.prefix}~${topic}`, this.id, text, ttlMs);
     });
-    this.lastWrites.set(topic, writing);
+    // The stack of a failure refers to `previous`, so keeping the outcome would keep every write of an outage.
+    this.lastWrites.set(
+      topic,
+      writing.then(() => undefined),
+    );
     const outcome = await writing;
     if (outcome.ok) this.refusals = 0;
     else this.onWriteFailure(outcome);
