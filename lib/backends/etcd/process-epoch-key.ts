@@ -16,10 +16,10 @@ export class ProcessEpochKey {
   private lease: Lease | undefined;
   private opening: Promise<void> | undefined;
   /**
-   * Whether the latest advance has failed. A claim whose response is lost stays tracked until an advance succeeds, so no
-   * further one is sent meanwhile, or they would pile up during an outage.
+   * The revision that an advance has failed to replace. A claim whose response is lost stays tracked until the key has
+   * advanced, so no further one is sent at this revision, or they would pile up during an outage.
    */
-  private isAdvanceOwed = false;
+  private overdueRevision = CLOSED;
   revision = CLOSED;
 
   constructor(
@@ -35,7 +35,7 @@ export class ProcessEpochKey {
   }
 
   get isOpen(): boolean {
-    return this.revision !== CLOSED && !this.isAdvanceOwed;
+    return this.revision !== CLOSED && this.revision !== this.overdueRevision;
   }
 
   get condition(): Compare {
@@ -56,7 +56,9 @@ export class ProcessEpochKey {
   }
 
   open(): Promise<void> {
-    this.opening ??= (this.isAdvanceOwed ? this.advance() : this.create()).finally(() => {
+    // Callers do not share an advance, because one that is lost would delay them after the server has recovered.
+    if (this.revision !== CLOSED) return this.advance();
+    this.opening ??= this.create().finally(() => {
       this.opening = undefined;
     });
     return this.opening;
@@ -64,22 +66,13 @@ export class ProcessEpochKey {
 
   /** Invalidates all claims in flight. */
   async advance(): Promise<void> {
-    try {
-      await this.rewrite();
-      this.isAdvanceOwed = false;
-    } catch (error) {
-      this.isAdvanceOwed = true;
-      throw error;
-    }
-  }
-
-  private async rewrite(): Promise<void> {
     const { name: key, revision } = this;
     const advance = { requestPut: { key, ignoreLease: true, ignoreValue: true } };
     try {
       const { header } = await this.client.txn({ success: [advance] });
       this.observe({ modRevision: header.revision }, revision);
     } catch (error) {
+      if (revision === this.revision) this.overdueRevision = revision;
       // A missing key blocks late claims as well, and a full server still accepts deletions.
       if (isRejection(error, ServerError.noSpace))
         await this.client.txn({ success: [{ requestDeleteRange: { key } }] });

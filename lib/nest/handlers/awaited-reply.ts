@@ -1,6 +1,6 @@
 /** Lets a holder that awaits its Fastify reply end when the client leaves. */
 import type { ServerResponse } from 'node:http';
-import { findRequestScope } from '../../core/boundaries/request-scope.js';
+import { enclosingRequestScopes } from '../../core/boundaries/request-scope.js';
 import { currentScope } from '../../core/context/context.js';
 import { watchCalls } from '../methods/method-wrapper.js';
 import { isClosed, onClose } from './handler-response.js';
@@ -19,15 +19,16 @@ interface FastifyReply {
 export function settleOnDisconnect(response: unknown): void {
   if (!isFastifyReply(response)) return;
   const { raw, then } = response;
-  const waiting = new Set<() => void>();
+  /** Each waiting caller, with the test of whether it still holds a lock. */
+  const waiting = new Map<() => void, () => boolean>();
   // `headersSent` stays false if the client has left before.
   let hasBegun = false;
 
   const resume = (): void => {
-    if (waiting.size === 0) return;
+    if (!waiting.values().some((isHolder) => isHolder())) return;
     // This sets `reply.sent`, which code that has refused the request may check before it goes on.
     response.hijack();
-    for (const settle of waiting) settle();
+    for (const settle of waiting.keys()) settle();
   };
   const check = (): void => {
     // Until the reply has begun, a callback or a hook may still be working on it. The delay lets Fastify report an error.
@@ -42,9 +43,10 @@ export function settleOnDisconnect(response: unknown): void {
   raw.once('pipe', begin);
   // V8 allocates a function that is assigned to a property as long-lived, which would keep every reply until a major GC.
   const settlingThen: FastifyReply['then'] = function (onSent, onError) {
+    const isHolder = holderCheck();
     if (!isHolder()) return then.call(this, onSent, onError);
     const settle = (): void => void (waiting.delete(settle) && onSent());
-    waiting.add(settle);
+    waiting.set(settle, isHolder);
     then.call(this, settle, onError && ((error) => void (waiting.delete(settle) && onError(error))));
     if (isClosed(raw)) check();
     else if (waiting.has(settle)) onClose(raw, check);
@@ -52,10 +54,14 @@ export function settleOnDisconnect(response: unknown): void {
   response.then = settlingThen;
 }
 
-function isHolder(): boolean {
-  if (currentScope()) return true;
-  const request = findRequestScope();
-  return request !== undefined && (request.holdsLocks || request.acquiredLeases > 0);
+/** Returns a function that tells, from any async context, whether the present caller holds a lock. */
+function holderCheck(): () => boolean {
+  if (currentScope()) return () => true;
+  const requests = enclosingRequestScopes();
+  return () =>
+    requests.some(
+      ({ holdsLocks, acquiredLeases }) => holdsLocks || acquiredLeases?.values().some(({ held }) => held),
+    );
 }
 
 function isFastifyReply(response: unknown): response is FastifyReply {

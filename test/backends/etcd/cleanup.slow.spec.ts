@@ -162,10 +162,31 @@ describe('after an unknown outcome', () => {
     await failureOf(backend.claim(first));
     await failureOf(backend.abandon(first));
     await failureOf(backend.claim(second));
-    // It needs no request, so nothing of it remains to be retried during the outage.
+    // It needs no transaction, so nothing of it remains to be retried during the outage.
     await backend.abandon(second);
     jest.restoreAllMocks();
     await granted(backend, fixture.claim());
+    expect(await fixture.entries()).toHaveLength(1);
+  });
+
+  it('a claim does not wait for an invalidation that is lost', async () => {
+    await using fixture = new EtcdFixture(server);
+    const { backend } = await fixture.client();
+    await backend.release(await granted(backend, fixture.claim()));
+    intercept('KV/Txn', () => failWith(TIMED_OUT), 2);
+    const first = fixture.claim();
+    await failureOf(backend.claim(first));
+    await failureOf(backend.abandon(first));
+    const [sent, timeout] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    intercept('KV/Txn', () => {
+      sent.resolve();
+      return timeout.promise.then(() => failWith(TIMED_OUT));
+    });
+    const lost = failureOf(backend.claim(fixture.claim()));
+    await sent.promise;
+    await granted(backend, fixture.claim());
+    timeout.resolve();
+    await lost;
     expect(await fixture.entries()).toHaveLength(1);
   });
 

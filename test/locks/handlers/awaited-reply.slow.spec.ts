@@ -58,6 +58,13 @@ class Downloads {
     return this.unlocked(reply);
   }
 
+  @Get('releasedOnClose')
+  async releasedOnClose(@Res() reply: Reply) {
+    const lease = await this.locks.acquire('export');
+    reply.raw.once('close', () => void lease.release());
+    return this.unlocked(reply);
+  }
+
   @Get('holdUntil')
   async untilRequest(@Res() reply: Reply) {
     await this.locks.using('export', { holdUntil: 'request' }, () => undefined);
@@ -148,7 +155,7 @@ test('the hooks of a reply whose client has left all run under the lock', async 
   expect(held).toEqual([1]);
 });
 
-test.each(['unlocked', 'released'])(
+test.each(['unlocked', 'released', 'releasedOnClose'])(
   'the reply of a handler without a lock is not marked as sent: %s',
   async (route) => {
     const { downloads, begun, leave } = await request(route);
