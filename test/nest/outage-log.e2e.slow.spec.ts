@@ -63,10 +63,13 @@ it('each instance logs one line each for an outage, its recovery and the lost lo
     const losses = lines.filter((line) => / lost: /.test(line));
     for (const key of lost) expect(losses.join()).toContain(`"${key}"`);
     expect(losses.length).toBeLessThan(lost.length / 2);
-    // shard maintenance logs either or both of these if it ran before the client noticed the disconnect
-    const optional = [/could not be rebalanced/, /may remain on the lock server/].flatMap(
-      (pattern) => lines.find((line) => pattern.test(line)) ?? [],
-    );
+    // Shard maintenance logs the first two if it ran before the client noticed the disconnect, and the last one if it
+    // ran in the pause after the restart.
+    const optional = [
+      /could not be rebalanced(?!.*just restarted)/,
+      /may remain on the lock server/,
+      /could not be rebalanced.*just restarted/,
+    ].flatMap((pattern) => lines.find((line) => pattern.test(line)) ?? []);
     expect(lines).toHaveLength(2 + losses.length + optional.length);
     expect(linesOf(context, 'debug').join()).toContain('may remain on the lock server');
   }
