@@ -54,14 +54,11 @@ export function settleOnDisconnect(response: unknown): void {
   response.then = settlingThen;
 }
 
-/** Returns a function that tells, from any async context, whether the present caller holds a lock. */
+/** Returns a function that tells, from any async context, whether the present caller or its request holds a lock. */
 function holderCheck(): () => boolean {
   if (currentScope()) return () => true;
   const requests = enclosingRequestScopes();
-  return () =>
-    requests.some(
-      ({ holdsLocks, acquiredLeases }) => holdsLocks || acquiredLeases?.values().some(({ held }) => held),
-    );
+  return () => requests.some(({ holdsLocks }) => holdsLocks);
 }
 
 function isFastifyReply(response: unknown): response is FastifyReply {

@@ -46,12 +46,6 @@ class Downloads {
     return this.locks.using('export', async () => void (await reply.send(endlessFile())));
   }
 
-  @Get('acquire')
-  async acquired(@Res() reply: Reply) {
-    await using _ = await this.locks.acquire('export');
-    await reply.send(endlessFile());
-  }
-
   @Get('released')
   async released(@Res() reply: Reply) {
     await (await this.locks.acquire('export')).release();
@@ -112,7 +106,7 @@ async function request(route: string, onSendHooks: (() => Promise<void>)[] = [])
   return { locks, downloads, begun, leave, released };
 }
 
-test.each(['Locked', 'LockInterceptor', 'using', 'acquire', 'holdUntil'])(
+test.each(['Locked', 'LockInterceptor', 'using', 'holdUntil'])(
   'a handler that awaits its reply holds its lock of %s until the client leaves',
   async (route) => {
     const { locks, begun, leave, released } = await request(route);
