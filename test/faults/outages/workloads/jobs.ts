@@ -1,4 +1,4 @@
-import { JobService, LeaderService } from 'nestjs-interlock';
+import { JobService, LeaderService, LockUnavailableError } from 'nestjs-interlock';
 import type { Instance, ModuleParts, Role } from '../instance.js';
 import { stamped, TICK_MS, type JobEvent } from '../jobs/job-event.js';
 import { TeamMember } from '../jobs/team-member.js';
@@ -70,10 +70,14 @@ export class JobWorkload implements Workload {
     }
     if (context.features.isRedlock || context.report.now() < this.historyDueMs) return;
     this.historyDueMs = context.report.now() + HISTORY_INTERVAL_MS;
-    for (const { group, oracle } of this.teams.values())
-      oracle
-        .readHistories(rival.app.get(JobService))
+    for (const { group, oracle } of this.teams.values()) {
+      const read = (): Promise<void> => oracle.readHistories(rival.app.get(JobService));
+      // This poll needs several round trips, so it is the first call to be late. One late poll must not void the run,
+      // because that would excuse every missed time limit.
+      read()
+        .catch((error: unknown) => (error instanceof LockUnavailableError ? read() : Promise.reject(error)))
         .catch((error: unknown) => context.failed(rival, group, error));
+    }
   }
 
   onWarning(line: string): void {
