@@ -75,7 +75,10 @@ export class JobWorkload implements Workload {
       // This poll needs several round trips, so it is the first call to be late. One late poll must not void the run,
       // because that would excuse every missed time limit.
       read()
-        .catch((error: unknown) => (error instanceof LockUnavailableError ? read() : Promise.reject(error)))
+        .catch((error: unknown) => {
+          if (!(error instanceof LockUnavailableError)) throw error;
+          return read();
+        })
         .catch((error: unknown) => context.failed(rival, group, error));
     }
   }
