@@ -50,6 +50,19 @@ describe('the state of a job', () => {
     expect(crashed.runToReport(order.id)).toMatchObject({ outcome: 'died', foundBy: 'r~1' });
   });
 
+  it('forgets no gap while the audit is delayed, and stays bounded', () => {
+    const state = afterRuns(0);
+    const gaps = Array.from({ length: 2_000 }, (_, nth) => NOON + (2 * nth + 1) * FIVE_S);
+    for (const gapMs of [NOON - FIVE_S, ...gaps]) {
+      const order = orderAt(gapMs + FIVE_S);
+      const times = { beganMs: order.tickMs, endedMs: order.tickMs };
+      state.apply(order.tickMs, { type: 'late', order, replica: 'r~1', outcome: 'done', ...times });
+    }
+    expect(gaps.filter((gapMs) => !state.isUnaudited(gapMs))).toEqual([]);
+    expect(gaps.slice(-300).filter((gapMs) => state.isUnaudited(gapMs + FIVE_S))).toEqual([]);
+    expect(state.snapshot.length).toBeLessThan(40_000);
+  });
+
   it('is the same when restored from a snapshot as when replayed', () => {
     const state = afterRuns(50);
     expect(new JobState(state.snapshot).data).toEqual(state.data);

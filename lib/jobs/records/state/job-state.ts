@@ -13,9 +13,9 @@ import { union, withProgress, withSettledTicks } from './shard-progress.js';
 /** The number of finished runs, and of failures, retained per job. */
 export const RETAINED_RUNS = 20;
 const RETAINED_FAILURES = 10;
-const MAX_UNAUDITED = 20;
 const MAX_EVICTED = 100;
-const MAX_EVICTED_TICKS = 500;
+/** A claim can delay the audit by five minutes, and each second of that time can add a range or evict a tick. */
+const MAX_UNAUDITED = 500;
 /** Tick locks are kept for at least this long. */
 export const MIN_KEEP_MS = 60_000;
 /** Manual requests within this time are merged. */
@@ -373,7 +373,11 @@ export class JobState {
   private deferAudit(untilMs: number): void {
     const { state, cursorMs: afterMs } = this;
     if (!state.plan || !isAudited(state.plan) || state.paused || (state.nextMs ?? afterMs) > untilMs) return;
-    state.unaudited = [...(state.unaudited ?? []), { afterMs, untilMs }].slice(-MAX_UNAUDITED);
+    const ranges = [...(state.unaudited ?? []), { afterMs, untilMs }];
+    const [oldest, second, ...rest] = ranges;
+    // At the limit, the two oldest are joined. The runs between them may then look missed, but no missed tick is hidden.
+    const isFull = oldest && second && ranges.length > MAX_UNAUDITED;
+    state.unaudited = isFull ? [{ ...second, afterMs: oldest.afterMs }, ...rest] : ranges;
   }
 
   /**
@@ -460,7 +464,7 @@ export class JobState {
     const { state } = this;
     const ticks = discarded.filter((run) => !isTriggered(run)).map(({ tickMs }) => tickMs);
     const open = [...new Set([...(state.evictedTicks ?? []), ...ticks])].filter((ms) => this.isUnaudited(ms));
-    state.evictedTicks = open.length > 0 ? open.slice(-MAX_EVICTED_TICKS) : undefined;
+    state.evictedTicks = open.length > 0 ? open.slice(-MAX_UNAUDITED) : undefined;
   }
 }
 
