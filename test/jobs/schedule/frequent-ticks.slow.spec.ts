@@ -55,14 +55,47 @@ it('a gap is reported although the delayed records of many later runs follow it'
   expect(reports()).toEqual(['missed 03:00:02 2']);
 });
 
-it('a gap is reported although a tick in its middle is reported first, for its unconfirmed start', async () => {
-  const network = await startEverySecond(LeaderOnly());
-  await blockEventLoop();
-  network.conditions = (message, service) => (message === 'request' && service === 'records' ? 25_000 : 0);
-  await fixture.until('03:00:03.950');
-  network.conditions = () => 'lost';
-  await fixture.until('03:00:18');
+it.each([
+  { when: 'before the audit', delayMs: 25_000, expected: ['missed 03:00:03 1', 'missed 03:00:18 17'] },
+  { when: 'during the audit', delayMs: 31_000, expected: ['missed 03:00:18 17', 'missed 03:00:03 1'] },
+  { when: 'after the audit', delayMs: 34_000, expected: ['missed 03:00:18 18'] },
+])(
+  'each tick of a gap is reported once if an unconfirmed start arrives $when',
+  async ({ delayMs, expected }) => {
+    const leader = await startEverySecond(LeaderOnly());
+    await fixture.pass(1_500);
+    const follower = await startEverySecond(LeaderOnly());
+    await blockEventLoop();
+    leader.conditions = (message, service) => (message === 'request' && service === 'records' ? delayMs : 0);
+    await fixture.until('03:00:03.950');
+    leader.conditions = follower.conditions = () => 'lost';
+    await fixture.until('03:00:18');
+    leader.conditions = follower.conditions = undefined;
+    await fixture.until('03:01:30');
+    expect(reports()).toEqual(expected);
+  },
+);
+
+it('the ticks that waitForCompletion has left out are neither caught up nor reported by a delayed audit', async () => {
+  const causes = new Set<string | undefined>();
+  const start = () =>
+    fixture.start((instance) => [
+      providerWith(
+        [Cron('* * * * * *', { waitForCompletion: true }), OncePerTick({ misfire: 'all' })],
+        () => {
+          causes.add(instance.jobs.current?.cause);
+          return new Promise((resolve) => setTimeout(resolve, 1_500));
+        },
+      ),
+    ]);
+  await start();
+  await fixture.pass(4_000);
+  const { network } = await start();
+  await fixture.until('03:00:20.200');
+  // The claim that this instance keeps repeating delays the audit.
+  network.conditions = (_message, service) => (service === 'locks' ? 'lost' : 0);
+  await fixture.pass(120_000);
   network.conditions = undefined;
-  await fixture.until('03:01:30');
-  expect(reports()).toEqual(['missed 03:00:03 1', 'missed 03:00:18 17']);
+  await fixture.pass(60_000);
+  expect([[...causes], reports()]).toEqual([['cron'], []]);
 });

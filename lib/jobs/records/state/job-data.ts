@@ -39,6 +39,11 @@ export interface TimeRange {
   readonly untilMs: number;
 }
 
+interface RunSpan {
+  readonly beganMs: number;
+  readonly endedMs: number;
+}
+
 export interface JobData {
   plan?: JobPlan;
   /** The first tick that is not accounted for, if known. */
@@ -56,12 +61,14 @@ export interface JobData {
   unaudited?: TimeRange[];
   /** The ticks whose records left the history before the audit reached them. */
   evictedTicks?: readonly number[] | undefined;
+  /** When the runs that left the history before their audit began and ended. */
+  evictedSpans?: readonly RunSpan[] | undefined;
   /** The latest tick that an instance without records has run. */
   unrecordedMs?: number;
   /** The latest `handoff` entry. If a compaction loses it, its ticks are reported as missed. */
   handoff?: { readonly afterMs: number; readonly atMs: number };
   /** The latest run that left the history as it ended, because many ticks were recorded during it. */
-  lastLongRun?: { readonly beganMs: number; readonly endedMs: number };
+  lastLongRun?: RunSpan;
   /** When the job was removed or found without instances. Any other entry unsets it. */
   unusedSinceMs?: number | undefined;
 }

@@ -59,8 +59,25 @@ describe('the state of a job', () => {
       state.apply(order.tickMs, { type: 'late', order, replica: 'r~1', outcome: 'done', ...times });
     }
     expect(gaps.filter((gapMs) => !state.isUnaudited(gapMs))).toEqual([]);
-    expect(gaps.slice(-300).filter((gapMs) => state.isUnaudited(gapMs + FIVE_S))).toEqual([]);
-    expect(state.snapshot.length).toBeLessThan(40_000);
+    expect(state.data.unaudited).toHaveLength(20);
+    expect(state.snapshot.length).toBeLessThan(50_000);
+  });
+
+  it('does not grow with the manual runs between two ticks', () => {
+    const state = new JobState(undefined);
+    state.apply(NOON, { type: 'plan', plan, nextMs: NOON + 86_400_000 });
+    for (let atMs = NOON; atMs < NOON + 1_000 * FIVE_S; atMs += FIVE_S) {
+      const order = { id: runId('a', atMs, 1, 'manual'), tickMs: atMs, cause: 'manual', attempt: 1 } as const;
+      state.apply(atMs, {
+        type: 'late',
+        order,
+        replica: 'r~1',
+        outcome: 'done',
+        beganMs: atMs,
+        endedMs: atMs,
+      });
+    }
+    expect(state.snapshot.length).toBeLessThan(8_000);
   });
 
   it('is the same when restored from a snapshot as when replayed', () => {

@@ -2,6 +2,7 @@
 import { evictOldest } from '../../../common/collections/evict-oldest.js';
 import { isAudited, isOneOff, type JobPlan } from '../../definitions/job-plan.js';
 import type { RunRequest } from '../../definitions/run-request.js';
+import { evictedOf, withRange } from './audit-backlog.js';
 import type { JobData, PendingRun, StoredRun } from './job-data.js';
 import { firstAttemptId, isTriggered, nextAttempt, replicaName, runId } from './run-id.js';
 import type { Entry, JobEntry, JobOutcome, StoredShards } from './job-entry.js';
@@ -14,8 +15,6 @@ import { union, withProgress, withSettledTicks } from './shard-progress.js';
 export const RETAINED_RUNS = 20;
 const RETAINED_FAILURES = 10;
 const MAX_EVICTED = 100;
-/** A claim can delay the audit by five minutes, and each second of that time can add a range or evict a tick. */
-const MAX_UNAUDITED = 500;
 /** Tick locks are kept for at least this long. */
 export const MIN_KEEP_MS = 60_000;
 /** Manual requests within this time are merged. */
@@ -373,11 +372,7 @@ export class JobState {
   private deferAudit(untilMs: number): void {
     const { state, cursorMs: afterMs } = this;
     if (!state.plan || !isAudited(state.plan) || state.paused || (state.nextMs ?? afterMs) > untilMs) return;
-    const ranges = [...(state.unaudited ?? []), { afterMs, untilMs }];
-    const [oldest, second, ...rest] = ranges;
-    // At the limit, the two oldest are joined. The runs between them may then look missed, but no missed tick is hidden.
-    const isFull = oldest && second && ranges.length > MAX_UNAUDITED;
-    state.unaudited = isFull ? [{ ...second, afterMs: oldest.afterMs }, ...rest] : ranges;
+    state.unaudited = withRange(state.unaudited ?? [], { afterMs, untilMs });
   }
 
   /**
@@ -453,18 +448,8 @@ export class JobState {
     const failures = ended.filter(({ outcome }) => outcome !== 'done' && outcome !== 'skipped');
     const kept = new Set([...ended.slice(-RETAINED_RUNS), ...failures.slice(-RETAINED_FAILURES)]);
     this.state.runs = runs.filter((one) => one.outcome === undefined || kept.has(one));
-    this.noteEvicted(ended.filter((one) => !kept.has(one)));
-  }
-
-  /**
-   * Keeps the ticks of discarded records until they are audited, or they would look missed. After an outage, the runs
-   * of delayed ticks can replace the whole history within a second.
-   */
-  private noteEvicted(discarded: readonly StoredRun[]): void {
-    const { state } = this;
-    const ticks = discarded.filter((run) => !isTriggered(run)).map(({ tickMs }) => tickMs);
-    const open = [...new Set([...(state.evictedTicks ?? []), ...ticks])].filter((ms) => this.isUnaudited(ms));
-    state.evictedTicks = open.length > 0 ? open.slice(-MAX_UNAUDITED) : undefined;
+    const discarded = ended.filter((one) => !kept.has(one));
+    Object.assign(this.state, evictedOf(this.state, this.cursorMs, discarded));
   }
 }
 

@@ -1,7 +1,7 @@
 /** Finds the ticks in a time range that have no recorded run. */
 import { MAX_CATCH_UP } from '../../rules/misfire-rule.js';
 import type { TickFinder } from '../../schedule/latest-tick.js';
-import type { StoredRun, TimeRange } from '../state/job-data.js';
+import type { TimeRange } from '../state/job-data.js';
 import type { JobState } from '../state/job-state.js';
 import { coversMissedTick } from '../state/run-reasons.js';
 
@@ -43,28 +43,19 @@ export function accountOf(
     ...settledTicks,
     ...evictedTicks,
   ]);
-  const reported = runs.filter((run) => isAuditRecord(run) && run.tickMs <= range.untilMs);
-  // such a record can move the cursor, and so leave its own earlier ticks in an unaudited range
-  const erased = runs.filter(({ reason }) => reason === 'data-lost');
-  let toMs = Math.max(range.afterMs, ...reported.map(({ tickMs }) => tickMs));
-  const { ticks, isPartial } = ticksIn(next, { ...range, afterMs: toMs });
+  // The `missed` record of a retry, or of a job that is not registered, stands only for its own run.
+  const reports = runs.filter(({ cause }) => cause === 'cron');
+  const { ticks, isPartial } = ticksIn(next, range);
+  let toMs = range.afterMs;
   const missed: number[] = [];
   for (const tickMs of ticks) {
-    if (!known.has(tickMs) && !isExcused(tickMs) && !erased.some((run) => coversMissedTick(run, tickMs))) {
+    if (!known.has(tickMs) && !isExcused(tickMs) && !reports.some((run) => coversMissedTick(run, tickMs))) {
       if (tickMs > auditTimeMs - GRACE_MS) return { toMs, ticks, missed, isPartial, isOpen: true };
       missed.push(tickMs);
     }
     toMs = tickMs;
   }
   return { toMs, ticks, missed, isPartial, isOpen: false };
-}
-
-/**
- * The record of an audit covers all missed ticks before it. Any other `missed` record, such as that of an unconfirmed
- * start or of a retry, stands only for its own run.
- */
-function isAuditRecord({ outcome, cause, replica, shards }: StoredRun): boolean {
-  return outcome === 'missed' && cause === 'cron' && replica === '' && !shards;
 }
 
 /** Returns the ticks of a range, oldest first. `isPartial` tells whether the middle of a long one was left out. */

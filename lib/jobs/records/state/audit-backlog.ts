@@ -1,0 +1,43 @@
+/** What a job's snapshot keeps for the audit of missed ticks, which runs at least a grace period behind the records. */
+import { isAudited } from '../../definitions/job-plan.js';
+import type { JobData, StoredRun, TimeRange } from './job-data.js';
+import { isTriggered } from './run-id.js';
+
+/** The audit of each range takes a write, so this bounds the time that one job adds to a pass. */
+const MAX_RANGES = 20;
+/** A claim can delay the audit by five minutes, in which a job may run every second. */
+const MAX_EVICTED = 500;
+
+/** Adds a range. At the limit, the newest one grows instead, so the older ones still become due for their audit. */
+export function withRange(ranges: readonly TimeRange[], { afterMs, untilMs }: TimeRange): TimeRange[] {
+  const last = MAX_RANGES - 1;
+  return [...ranges.slice(0, last), { afterMs: ranges[last]?.afterMs ?? afterMs, untilMs }];
+}
+
+/**
+ * Keeps the ticks and times of discarded records until the audit has passed them, or their ticks and those that were
+ * left out during them would look missed. After an outage, delayed runs can replace the whole history within a second.
+ */
+export function evictedOf(
+  { plan, nextMs = 0, unaudited = [], evictedTicks = [], evictedSpans = [] }: JobData,
+  cursorMs: number,
+  discarded: readonly StoredRun[],
+): Pick<JobData, 'evictedTicks' | 'evictedSpans'> {
+  const firstRangeMs = Math.min(...unaudited.map(({ afterMs }) => afterMs));
+  const ticks = discarded.filter((run) => !isTriggered(run)).map(({ tickMs }) => tickMs);
+  // The record of a crashed run lasts until the crash is detected, which may be long after its end.
+  const spans = discarded
+    .filter(({ outcome }) => outcome !== 'died' && plan && isAudited(plan))
+    .map(({ beganMs, endedMs = beganMs }) => ({ beganMs, endedMs }));
+  const firstTickMs = Math.min(firstRangeMs, Math.max(cursorMs, nextMs));
+  return {
+    evictedTicks: latest(
+      [...new Set([...evictedTicks, ...ticks])].filter((ms) => ms > Math.min(firstRangeMs, cursorMs)),
+    ),
+    evictedSpans: latest([...evictedSpans, ...spans].filter(({ endedMs }) => endedMs >= firstTickMs)),
+  };
+}
+
+function latest<T>(items: readonly T[]): T[] | undefined {
+  return items.length > 0 ? items.slice(-MAX_EVICTED) : undefined;
+}
