@@ -1,6 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
 import { LeaderOnly, OncePerTick, Sharded } from 'nestjs-interlock';
+import { sleep } from '../../../lib/common/time/timeouts.js';
 import type { Network } from '../../models/jobs/network.js';
 import { ClusterFixture, timeOf } from '../support/cluster-fixture.js';
 import { providerWith } from '../support/provider-with.js';
@@ -84,7 +85,7 @@ it('the ticks that waitForCompletion has left out are neither caught up nor repo
         [Cron('* * * * * *', { waitForCompletion: true }), OncePerTick({ misfire: 'all' })],
         () => {
           causes.add(instance.jobs.current?.cause);
-          return new Promise((resolve) => setTimeout(resolve, 1_500));
+          return sleep(instance, 1_500);
         },
       ),
     ]);
