@@ -248,16 +248,24 @@ describe.each(deployments)('with $tracker.name', ({ tracker, apps, library, idle
       // A stall of the machine makes a job that runs every second miss a tick. That failure must arrive once too.
       const missed = () => sent('job-failed').filter(({ outcome }) => outcome === 'missed');
       const expected = () => [...planned, ...missed().map(({ job }) => `${job}: missed`)].sort();
+      const arrived = () =>
+        sent('error')
+          .map(({ message }) => message.replace(LOST, 'lost'))
+          .sort();
       const hasArrived = () => sent('error').length >= expected().length;
       await until(
         () => LOST_JOBS.every((name) => sent('job-failed').some(({ job }) => job === name)),
         'the jobs have lost their locks',
       );
-      await until(hasArrived, 'every failure has arrived');
+      await until(hasArrived, 'every failure has arrived').catch((timeout: unknown) => {
+        // The comparison names the missing failure, which the timeout does not.
+        expect(arrived()).toEqual(expected());
+        throw timeout;
+      });
       await flush();
       await until(hasArrived, 'the ticks that were reported during the flush have arrived');
       const errors = sent('error');
-      expect(errors.map(({ message }) => message.replace(LOST, 'lost')).sort()).toEqual(expected());
+      expect(arrived()).toEqual(expected());
       for (const [message, method] of Object.entries(ERRORS)) {
         const functions = expect.arrayContaining([expect.stringContaining(method)]);
         expect(errors).toContainEqual({ type: 'error', message, functions, isHandled: false });

@@ -32,10 +32,12 @@ import { report } from './reports.js';
 const EVERY_SECOND = '* * * * * *';
 const failed = new Set<string>();
 
+function isFirst(failure: string): boolean {
+  return failed.size < failed.add(failure).size;
+}
+
 function failOnce(message: string): void {
-  if (failed.has(message)) return;
-  failed.add(message);
-  throw new Error(message);
+  if (isFirst(message)) throw new Error(message);
 }
 
 @Injectable()
@@ -115,8 +117,9 @@ class Background {
   }
 
   @Consumes('callbacks', { timeout: '1s' })
-  async callBack({ deliveries, signal }: Message): Promise<void> {
-    if (deliveries === 1) await sleep(600_000, undefined, { signal });
+  async callBack({ signal }: Message): Promise<void> {
+    // In a stall, the first delivery can expire before it reaches this method.
+    if (isFirst('timeout')) await sleep(600_000, undefined, { signal });
   }
 }
 
@@ -157,7 +160,12 @@ const load = async (): Promise<never> => {
   throw new Error('loader');
 };
 const flight = { cached: () => undefined, signal: caller.signal };
-await Promise.allSettled([app.get(LockService).singleFlight('token', flight, load)]);
+await app
+  .get(LockService)
+  .singleFlight('token', flight, load)
+  .catch((error: unknown) => {
+    if (!caller.signal.aborted) throw error;
+  });
 
 // held for good, so that it is renewed and appears in holder reports
 await app.get(LockService).acquire('held', { ttl: '6s' });
