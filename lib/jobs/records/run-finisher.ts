@@ -75,7 +75,8 @@ export class RunFinisher {
   ): Promise<void> {
     const { listener, replica, logs, writer, schedules } = this.parts;
     const { stack, retryInMs } = ending;
-    const stored = { replica, ...storedEndingOf(ending) };
+    const finish = job.skipsWhileBusy && { finishedMs: Math.ceil(logs.nowMs) };
+    const stored = { replica, ...storedEndingOf(ending), ...finish };
     const retry = retryInMs !== undefined && { retryInMs };
     const whole = {
       ...stored,

@@ -1,9 +1,9 @@
 import { expect, it } from '@jest/globals';
 import { Cron } from '@nestjs/schedule';
-import { LeaderOnly, OncePerTick, Sharded } from 'nestjs-interlock';
+import { LeaderOnly, Locked, OncePerTick, Sharded } from 'nestjs-interlock';
 import { sleep } from '../../../lib/common/time/timeouts.js';
 import type { Network } from '../../models/jobs/network.js';
-import { ClusterFixture, timeOf } from '../support/cluster-fixture.js';
+import { at, ClusterFixture, timeOf } from '../support/cluster-fixture.js';
 import { providerWith } from '../support/provider-with.js';
 
 const fixture = new ClusterFixture();
@@ -99,4 +99,54 @@ it('the ticks that waitForCompletion has left out are neither caught up nor repo
   network.conditions = undefined;
   await fixture.pass(60_000);
   expect([[...causes], reports()]).toEqual([['cron'], []]);
+});
+
+it.each([
+  { name: '@LeaderOnly', decorator: () => LeaderOnly(), instances: 1 },
+  { name: '@Locked', decorator: () => Locked('report'), instances: 1 },
+  { name: '@OncePerTick', decorator: () => OncePerTick(), instances: 2 },
+  { name: '@Sharded', decorator: () => Sharded({ group: 'g', shards: 6 }), instances: 2 },
+])(
+  'a run with waitForCompletion and $name excuses no tick of an outage that delays its record',
+  async ({ decorator, instances }) => {
+    const ran = new Set<number>();
+    const networks: Network[] = [];
+    while (networks.length < instances) {
+      const decorators = [Cron('* * * * * *', { waitForCompletion: true }), decorator() as MethodDecorator];
+      const { network } = await fixture.start((instance) => [
+        providerWith(decorators, () => {
+          ran.add(Number(instance.jobs.current?.tick));
+          return sleep(instance, 400);
+        }),
+      ]);
+      networks.push(network);
+    }
+    await fixture.until('03:00:20.200');
+    for (const network of networks) network.conditions = () => 'lost';
+    await fixture.pass(40_000);
+    for (const network of networks) network.conditions = undefined;
+    await fixture.until('03:02:00.600');
+    const isReported = (tickMs: number) =>
+      fixture.alerts.some(
+        ({ tick, missedTicks = 0 }) => tickMs <= Number(tick) && tickMs > Number(tick) - missedTicks * 1_000,
+      );
+    // The tick of 03:00:21 may be recorded as skipped, because the outage has kept the lock of the previous run.
+    const ticks = Array.from({ length: 39 }, (_, nth) => at('03:00:22') + nth * 1_000);
+    expect(ticks.filter((tickMs) => !ran.has(tickMs) && !isReported(tickMs))).toEqual([]);
+  },
+);
+
+it('ticks whose records are still on their way are not reported while their locks show that they have run', async () => {
+  const networks = [await startEverySecond(OncePerTick()), await startEverySecond(OncePerTick())];
+  await fixture.until('03:00:20.500');
+  // The instances get the ticks in turn, so the records of the first one leave a gap at every second tick.
+  for (const [index, network] of networks.entries())
+    network.conditions = (_message, service) =>
+      service === 'records' ? 'lost' : 5 * ((new Date().getUTCSeconds() + index) % 2);
+  await fixture.pass(90_000);
+  for (const network of networks) {
+    network.conditions = undefined;
+    await fixture.pass(40_000);
+  }
+  expect(reports()).toEqual([]);
 });

@@ -1,12 +1,13 @@
 /** What a job's snapshot keeps for the audit of missed ticks, which runs at least a grace period behind the records. */
-import { isAudited } from '../../definitions/job-plan.js';
-import type { JobData, StoredRun, TimeRange } from './job-data.js';
+import type { JobData, RunSpan, StoredRun, TimeRange } from './job-data.js';
 import { isTriggered } from './run-id.js';
 
 /** The audit of each range takes a write, so this bounds the time that one job adds to a pass. */
 const MAX_RANGES = 20;
 /** A claim can delay the audit by five minutes, in which a job may run every second. */
 const MAX_EVICTED = 500;
+/** A call also waits for the record of its end, which normally takes less than this. */
+const END_WRITE_MS = 1_000;
 
 /** Adds a range. At the limit, the newest one grows instead, so the older ones still become due for their audit. */
 export function withRange(ranges: readonly TimeRange[], { afterMs, untilMs }: TimeRange): TimeRange[] {
@@ -19,23 +20,34 @@ export function withRange(ranges: readonly TimeRange[], { afterMs, untilMs }: Ti
  * left out during them would look missed. After an outage, delayed runs can replace the whole history within a second.
  */
 export function evictedOf(
-  { plan, nextMs = 0, unaudited = [], evictedTicks = [], evictedSpans = [] }: JobData,
+  { paused, nextMs = 0, unaudited = [], evictedTicks = [], evictedSpans = [] }: JobData,
   cursorMs: number,
   discarded: readonly StoredRun[],
 ): Pick<JobData, 'evictedTicks' | 'evictedSpans'> {
   const firstRangeMs = Math.min(...unaudited.map(({ afterMs }) => afterMs));
   const ticks = discarded.filter((run) => !isTriggered(run)).map(({ tickMs }) => tickMs);
-  // The record of a crashed run lasts until the crash is detected, which may be long after its end.
-  const spans = discarded
-    .filter(({ outcome }) => outcome !== 'died' && plan && isAudited(plan))
-    .map(({ beganMs, endedMs = beganMs }) => ({ beganMs, endedMs }));
-  const firstTickMs = Math.min(firstRangeMs, Math.max(cursorMs, nextMs));
+  const spans = discarded.filter(({ finishedMs }) => finishedMs !== undefined).flatMap(busySpansOf);
+  const firstTickMs = Math.min(firstRangeMs, paused ? Infinity : Math.max(cursorMs, nextMs));
   return {
     evictedTicks: latest(
       [...new Set([...evictedTicks, ...ticks])].filter((ms) => ms > Math.min(firstRangeMs, cursorMs)),
     ),
     evictedSpans: latest([...evictedSpans, ...spans].filter(({ endedMs }) => endedMs >= firstTickMs)),
   };
+}
+
+/**
+ * The time in which a run has made `waitForCompletion` leave ticks out, if any. A record can last far longer than its run:
+ * until an outage ends, a crash is detected, or an unconfirmed start is closed.
+ */
+export function busySpansOf({
+  outcome,
+  beganMs,
+  endedMs = Infinity,
+  finishedMs = endedMs,
+}: StoredRun): RunSpan[] {
+  if (outcome === 'died' || outcome === 'missed') return [];
+  return [{ beganMs, endedMs: endedMs - finishedMs > END_WRITE_MS ? finishedMs : endedMs }];
 }
 
 function latest<T>(items: readonly T[]): T[] | undefined {

@@ -10,6 +10,8 @@ export interface StoredRun extends RunRequest, MissedRange {
   readonly replica: string;
   readonly beganMs: number;
   readonly endedMs?: number;
+  /** When its method ended, which may be long before `endedMs`. Only set for a job with `waitForCompletion`. */
+  readonly finishedMs?: number;
   /** Undefined until its end, or the death of its instance, is recorded. */
   readonly outcome?: Exclude<JobOutcome, 'running'>;
   readonly error?: string;
@@ -39,7 +41,7 @@ export interface TimeRange {
   readonly untilMs: number;
 }
 
-interface RunSpan {
+export interface RunSpan {
   readonly beganMs: number;
   readonly endedMs: number;
 }
@@ -61,7 +63,7 @@ export interface JobData {
   unaudited?: TimeRange[];
   /** The ticks whose records left the history before the audit reached them. */
   evictedTicks?: readonly number[] | undefined;
-  /** When the runs that left the history before their audit began and ended. */
+  /** When the runs with `waitForCompletion` that left the history before their audit began and ended. */
   evictedSpans?: readonly RunSpan[] | undefined;
   /** The latest tick that an instance without records has run. */
   unrecordedMs?: number;

@@ -38,6 +38,8 @@ export type JobEntry =
       readonly reason?: JobReason;
       /** As in `late`. */
       readonly missedSinceMs?: number;
+      /** As in `StoredRun`. */
+      readonly finishedMs?: number;
       /** What the handler returned. */
       readonly result?: unknown;
       /** The delay until the next attempt. */
@@ -58,6 +60,7 @@ export type JobEntry =
       readonly result?: unknown;
       readonly beganMs: number;
       readonly endedMs: number;
+      readonly finishedMs?: number;
       /** As in `begin`. */
       readonly shards?: StoredShards;
       readonly retryInMs?: number;

@@ -63,9 +63,11 @@ describe('the state of a job', () => {
     expect(state.snapshot.length).toBeLessThan(50_000);
   });
 
-  it('does not grow with the manual runs between two ticks', () => {
+  it.each(['between two ticks', 'of a pause'])('does not grow with the manual runs %s', (when) => {
     const state = new JobState(undefined);
-    state.apply(NOON, { type: 'plan', plan, nextMs: NOON + 86_400_000 });
+    const isPaused = when === 'of a pause';
+    state.apply(NOON, { type: 'plan', plan, nextMs: NOON + (isPaused ? FIVE_S : 86_400_000) });
+    if (isPaused) state.apply(NOON, { type: 'pause', by: 'operator' });
     for (let atMs = NOON; atMs < NOON + 1_000 * FIVE_S; atMs += FIVE_S) {
       const order = { id: runId('a', atMs, 1, 'manual'), tickMs: atMs, cause: 'manual', attempt: 1 } as const;
       state.apply(atMs, {
@@ -75,6 +77,7 @@ describe('the state of a job', () => {
         outcome: 'done',
         beganMs: atMs,
         endedMs: atMs,
+        finishedMs: atMs,
       });
     }
     expect(state.snapshot.length).toBeLessThan(8_000);

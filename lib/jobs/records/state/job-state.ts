@@ -453,14 +453,25 @@ export class JobState {
   }
 }
 
-type RunDetails = Pick<StoredRun, 'error' | 'reason' | 'missedTicks' | 'missedSinceMs' | 'result'>;
+type RunDetails = Pick<
+  StoredRun,
+  'error' | 'reason' | 'missedTicks' | 'missedSinceMs' | 'finishedMs' | 'result'
+>;
 
-function detailsOf({ error, reason, missedTicks, missedSinceMs, result }: RunDetails): RunDetails {
+function detailsOf({
+  error,
+  reason,
+  missedTicks,
+  missedSinceMs,
+  finishedMs,
+  result,
+}: RunDetails): RunDetails {
   return {
     ...(error !== undefined && { error }),
     ...(reason !== undefined && { reason }),
     ...(missedTicks !== undefined && { missedTicks }),
     ...(missedSinceMs !== undefined && { missedSinceMs }),
+    ...(finishedMs !== undefined && { finishedMs }),
     ...(result !== undefined && { result }),
   };
 }
