@@ -2,6 +2,7 @@ import { settledWithin } from '../../common/time/timeouts.js';
 import type { JobDefinition } from '../definitions/job-definition.js';
 import { isOneOff } from '../definitions/job-plan.js';
 import type { LogLine } from '../run-log.js';
+import { wallNowMs } from '../wall-clock.js';
 import { hasNextAttempt, postFailure } from './dropped-retries.js';
 import {
   isFinalFailure,
@@ -75,7 +76,8 @@ export class RunFinisher {
   ): Promise<void> {
     const { listener, replica, logs, writer, schedules } = this.parts;
     const { stack, retryInMs } = ending;
-    const finish = job.skipsWhileBusy && { finishedMs: Math.ceil(logs.nowMs) };
+    // The estimate of the server's time lags after a blocked event loop, and the timer follows the instance's clock.
+    const finish = job.skipsWhileBusy && { finishedMs: Math.ceil(Math.max(logs.nowMs, wallNowMs())) };
     const stored = { replica, ...storedEndingOf(ending), ...finish };
     const retry = retryInMs !== undefined && { retryInMs };
     const whole = {
