@@ -151,3 +151,18 @@ it('a run that blocks the event loop behind a response excuses the ticks that we
   network.conditions = undefined;
   expect(reports()).toEqual([]);
 });
+
+it('ticks whose records are still on their way are not reported while their locks show that they have run', async () => {
+  const networks = [await startEverySecond(OncePerTick()), await startEverySecond(OncePerTick())];
+  await fixture.until('03:00:20.500');
+  // The instances get the ticks in turn, so the records of the first one leave a gap at every second tick.
+  for (const [index, network] of networks.entries())
+    network.conditions = (_message, service) =>
+      service === 'records' ? 'lost' : 5 * ((new Date().getUTCSeconds() + index) % 2);
+  await fixture.pass(90_000);
+  for (const network of networks) {
+    network.conditions = undefined;
+    await fixture.pass(40_000);
+  }
+  expect(reports()).toEqual([]);
+});
