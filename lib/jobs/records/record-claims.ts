@@ -105,19 +105,14 @@ export class RecordClaims {
       const run = logs.job(job).run(id) ?? closed;
       if (run || untilMs <= context.clock.now()) ids?.delete(id);
       // There is nothing to report without a record, or if another instance has reported it as crashed or missed.
-      if (!run || run.foundBy || runs.some((one) => this.hasReported(one, run))) continue;
+      if (!run || run.foundBy || runs.some((one) => one !== run && coversMissedTick(one, run.tickMs)))
+        continue;
       // The tick ran nowhere if this instance has ended its record as missed. The same holds if the record is that of
       // another instance, which skipped the tick because it found the job's lock held.
       const isLost = run.replica === replica ? run.outcome === 'missed' : reasonOf(run) === 'guard';
       if (isLost) this.report(job, { ...run, outcome: 'missed', ...UNCONFIRMED });
     }
     if (ids?.size === 0) this.abandoned.delete(job);
-  }
-
-  /** An audit that came after this instance's record has left its tick out, even if it has reported those around it. */
-  private hasReported(report: StoredRun, run: StoredRun): boolean {
-    const isLeftOut = run.replica === this.replica && run.beganMs < report.beganMs;
-    return report !== run && !isLeftOut && coversMissedTick(report, run.tickMs);
   }
 
   /**

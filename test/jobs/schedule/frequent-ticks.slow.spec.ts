@@ -45,20 +45,8 @@ function reports(): string[] {
   return fixture.alerts.map(({ outcome, tick, missedTicks }) => `${outcome} ${timeOf(tick)} ${missedTicks}`);
 }
 
-it('a gap is reported although the delayed records of many later runs follow it', async () => {
-  const network = await startEverySecond(OncePerTick());
-  await fixture.until('02:59:58.500');
-  network.conditions = (_message, service) => (service === 'records' ? 'lost' : 0);
-  await blockEventLoop();
-  await fixture.until('03:00:40');
-  network.conditions = undefined;
-  await fixture.until('03:01:30');
-  expect(reports()).toEqual(['missed 03:00:02 2']);
-});
-
 it.each([
   { when: 'before the audit', delayMs: 25_000, expected: ['missed 03:00:03 1', 'missed 03:00:18 17'] },
-  { when: 'during the audit', delayMs: 31_000, expected: ['missed 03:00:18 17', 'missed 03:00:03 1'] },
   { when: 'after the audit', delayMs: 34_000, expected: ['missed 03:00:18 18'] },
 ])(
   'each tick of a gap is reported once if an unconfirmed start arrives $when',
@@ -149,20 +137,5 @@ it('a run that blocks the event loop behind a response excuses the ticks that we
   network.conditions = () => 1;
   await fixture.until('03:03:15');
   network.conditions = undefined;
-  expect(reports()).toEqual([]);
-});
-
-it('ticks whose records are still on their way are not reported while their locks show that they have run', async () => {
-  const networks = [await startEverySecond(OncePerTick()), await startEverySecond(OncePerTick())];
-  await fixture.until('03:00:20.500');
-  // The instances get the ticks in turn, so the records of the first one leave a gap at every second tick.
-  for (const [index, network] of networks.entries())
-    network.conditions = (_message, service) =>
-      service === 'records' ? 'lost' : 5 * ((new Date().getUTCSeconds() + index) % 2);
-  await fixture.pass(90_000);
-  for (const network of networks) {
-    network.conditions = undefined;
-    await fixture.pass(40_000);
-  }
   expect(reports()).toEqual([]);
 });

@@ -1,19 +1,11 @@
 /** What a job's snapshot keeps for the audit of missed ticks, which runs at least a grace period behind the records. */
-import type { JobData, RunSpan, StoredRun, TimeRange } from './job-data.js';
+import type { JobData, RunSpan, StoredRun } from './job-data.js';
 import { isTriggered } from './run-id.js';
 
-/** The audit of each range takes a write, so this bounds the time that one job adds to a pass. */
-const MAX_RANGES = 20;
 /** A claim can delay the audit by five minutes, in which a job may run every second. */
 const MAX_EVICTED = 500;
 /** A call also waits for the record of its end, which normally takes less than this. */
 const END_WRITE_MS = 1_000;
-
-/** Adds a range. At the limit, the newest one grows instead, so the older ones still become due for their audit. */
-export function withRange(ranges: readonly TimeRange[], { afterMs, untilMs }: TimeRange): TimeRange[] {
-  const last = MAX_RANGES - 1;
-  return [...ranges.slice(0, last), { afterMs: ranges[last]?.afterMs ?? afterMs, untilMs }];
-}
 
 /**
  * Keeps the ticks and times of discarded records until the audit has passed them, or their ticks and those that were

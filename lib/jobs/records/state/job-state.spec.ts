@@ -50,19 +50,6 @@ describe('the state of a job', () => {
     expect(crashed.runToReport(order.id)).toMatchObject({ outcome: 'died', foundBy: 'r~1' });
   });
 
-  it('forgets no gap while the audit is delayed, and stays bounded', () => {
-    const state = afterRuns(0);
-    const gaps = Array.from({ length: 2_000 }, (_, nth) => NOON + (2 * nth + 1) * FIVE_S);
-    for (const gapMs of [NOON - FIVE_S, ...gaps]) {
-      const order = orderAt(gapMs + FIVE_S);
-      const times = { beganMs: order.tickMs, endedMs: order.tickMs };
-      state.apply(order.tickMs, { type: 'late', order, replica: 'r~1', outcome: 'done', ...times });
-    }
-    expect(gaps.filter((gapMs) => !state.isUnaudited(gapMs))).toEqual([]);
-    expect(state.data.unaudited).toHaveLength(20);
-    expect(state.snapshot.length).toBeLessThan(50_000);
-  });
-
   it.each(['between two ticks', 'of a pause'])('does not grow with the manual runs %s', (when) => {
     const state = new JobState(undefined);
     const isPaused = when === 'of a pause';

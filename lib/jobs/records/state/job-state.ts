@@ -2,7 +2,7 @@
 import { evictOldest } from '../../../common/collections/evict-oldest.js';
 import { isAudited, isOneOff, type JobPlan } from '../../definitions/job-plan.js';
 import type { RunRequest } from '../../definitions/run-request.js';
-import { evictedOf, withRange } from './audit-backlog.js';
+import { evictedOf } from './audit-backlog.js';
 import type { JobData, PendingRun, StoredRun } from './job-data.js';
 import { firstAttemptId, isTriggered, nextAttempt, replicaName, runId } from './run-id.js';
 import type { Entry, JobEntry, JobOutcome, StoredShards } from './job-entry.js';
@@ -14,6 +14,7 @@ import { union, withProgress, withSettledTicks } from './shard-progress.js';
 /** The number of finished runs, and of failures, retained per job. */
 export const RETAINED_RUNS = 20;
 const RETAINED_FAILURES = 10;
+const MAX_UNAUDITED = 20;
 const MAX_EVICTED = 100;
 /** Tick locks are kept for at least this long. */
 export const MIN_KEEP_MS = 60_000;
@@ -372,7 +373,7 @@ export class JobState {
   private deferAudit(untilMs: number): void {
     const { state, cursorMs: afterMs } = this;
     if (!state.plan || !isAudited(state.plan) || state.paused || (state.nextMs ?? afterMs) > untilMs) return;
-    state.unaudited = withRange(state.unaudited ?? [], { afterMs, untilMs });
+    state.unaudited = [...(state.unaudited ?? []), { afterMs, untilMs }].slice(-MAX_UNAUDITED);
   }
 
   /**
