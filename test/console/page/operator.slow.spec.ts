@@ -33,11 +33,13 @@ class Reports {
 
 type Refusal = (response: ServerResponse) => unknown;
 
+const signInPage: Refusal = (response) =>
+  response.writeHead(200, { 'content-type': 'text/html' }).end('Sign in');
+
 async function start() {
   const session: { refuse?: Refusal | undefined } = {};
   const signIn = ({ url }: IncomingMessage, response: ServerResponse, next: () => void): unknown => {
-    if (url === '/interlock/login')
-      return response.writeHead(200, { 'content-type': 'text/html' }).end('Sign in');
+    if (url === '/interlock/login') return signInPage(response);
     return session.refuse ? session.refuse(response) : next();
   };
   const { app, url } = await consoleApp(
@@ -140,7 +142,7 @@ it('an expired login says so, in a view and in an action, and the form stays for
   const refusals: Refusal[] = [
     (response) => response.writeHead(401).end(),
     (response) => response.writeHead(403).end(),
-    (response) => response.writeHead(200, { 'content-type': 'text/html' }).end('Sign in'),
+    signInPage,
     (response) => response.writeHead(302, { location: '/interlock/login' }).end(),
   ];
   for (const refuse of refusals) {
@@ -158,4 +160,15 @@ it('an expired login says so, in a view and in an action, and the form stays for
   await button(page, 'Save schedule').click();
   await button(page, 'Close').waitFor();
   expect(await stored('sync')).toMatchObject({ pattern: 'every 7200000 ms' });
+});
+
+it('an open view says that the login has expired when its event stream gets the sign-in page', async () => {
+  const { session, open } = await start();
+  const page = await open('#jobs');
+  await page.getByRole('link', { name: /yearly/ }).waitFor();
+  const renewed = page.waitForRequest(/\/events/);
+  session.refuse = signInPage;
+  await renewed;
+  const message = page.getByText(/session has expired/).first();
+  expect(await message.innerText()).toContain('Sign in and reload this page.');
 });

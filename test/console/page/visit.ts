@@ -16,7 +16,7 @@ let folder: string;
 const browserErrors: string[] = [];
 
 /** Browser errors that are expected when a test makes a request fail. */
-const REFUSED = /Failed to load resource/;
+const REFUSED = /Failed to load resource|^EventSource.s response has a MIME type/;
 
 /** Builds the page once per spec file, and fails any test during which the browser reports an error. */
 export function useBrowser(): void {

@@ -167,12 +167,13 @@ class Lane {
     const seed = seedOf(this.options.seed, cell, nth);
     const ctx = new RunContext(topology, pool, this.starvation, stem, nth, seed);
     const errors: unknown[] = [];
+    const { limitMs = RUN_LIMIT_MS } = cell.scenario;
     const isFinished = await within(
-      RUN_LIMIT_MS,
+      limitMs,
       this.runScenario(ctx, cell).then(() => true),
     ).catch((error: unknown) => void errors.push(error));
     if (!isFinished && errors.length === 0)
-      errors.push(timingFailure(new Error(`took longer than ${RUN_LIMIT_MS} ms`)));
+      errors.push(timingFailure(new Error(`took longer than ${limitMs} ms`)));
     if (errors.length > 0) await checkSafety(ctx, this.resource);
     if (errors.length > 0 || cell.scenario.discardsTopology) await this.close();
     const verdict = verdictOf(errors, counted(cell.fault, ctx.violations));

@@ -12,7 +12,9 @@ const SILENCE_MS = 1_000;
 const KEY_COUNT = 100;
 /** More calls than any server handles within one TTL. */
 const BURST = 10_000;
-const BURST_WAIT_MS = 100_000;
+/** Three MongoDB members on two cores serve about 100 calls per second, and their speed is not under test. */
+const BURST_WAIT_MS = 400_000;
+const TURN_WAIT_MS = 100_000;
 const KEPT = 20;
 /** The number of callers per process that use local handoff. */
 const TURNS = 30;
@@ -167,6 +169,7 @@ export const closed: FaultScenario = {
 
 export const burst: FaultScenario = {
   actors: 2,
+  limitMs: BURST_WAIT_MS + 20_000,
   async run(ctx) {
     const [holder, waiter] = ctx.actors as [Actor, Actor];
     // Short leases force frequent renewals. In memory none can run, because the burst takes one event-loop tick.
@@ -210,7 +213,7 @@ export const localHandoffInterrupted: FaultScenario = {
   variants: 2,
   async run(ctx) {
     const [passer, other] = ctx.actors as [Actor, Actor];
-    const options = { ttlMs: ctx.ttlMs, waitMs: BURST_WAIT_MS, turn: true, turnsMs: 20 };
+    const options = { ttlMs: ctx.ttlMs, waitMs: TURN_WAIT_MS, turn: true, turnsMs: 20 };
     const callersOf = (actor: Actor): Attempt[] =>
       Array.from({ length: TURNS }, () => actor.acquire(ctx.key(), options));
     const [mine, others] = [callersOf(passer), callersOf(other)];

@@ -8,5 +8,7 @@ export interface FaultScenario {
   readonly discardsTopology?: boolean;
   /** The number of variants, which successive runs cycle through. Default 1. */
   readonly variants?: number;
+  /** The time after which a run is considered hung. Default 2 minutes. */
+  readonly limitMs?: number;
   run(ctx: RunContext): Promise<void>;
 }
