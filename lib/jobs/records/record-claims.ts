@@ -105,8 +105,7 @@ export class RecordClaims {
       const run = logs.job(job).run(id) ?? closed;
       if (run || untilMs <= context.clock.now()) ids?.delete(id);
       // There is nothing to report without a record, or if another instance has reported it as crashed or missed.
-      if (!run || run.foundBy || runs.some((one) => one !== run && coversMissedTick(one, run.tickMs)))
-        continue;
+      if (!run || run.foundBy || runs.some((one) => hasReported(one, run))) continue;
       // The tick ran nowhere if this instance has ended its record as missed. The same holds if the record is that of
       // another instance, which skipped the tick because it found the job's lock held.
       const isLost = run.replica === replica ? run.outcome === 'missed' : reasonOf(run) === 'guard';
@@ -133,4 +132,8 @@ export class RecordClaims {
     await logs.add(job, { type: 'end', id, replica, ...ending });
     return { ...run, ...ending };
   }
+}
+
+function hasReported(report: StoredRun, run: StoredRun): boolean {
+  return report !== run && coversMissedTick(report, run.tickMs) && !report.exceptTicks?.includes(run.tickMs);
 }

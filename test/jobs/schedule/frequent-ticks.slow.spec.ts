@@ -45,8 +45,67 @@ function reports(): string[] {
   return fixture.alerts.map(({ outcome, tick, missedTicks }) => `${outcome} ${timeOf(tick)} ${missedTicks}`);
 }
 
+/** The instance with the lowest delay gets the ticks. */
+function loseRecords(network: Network, delayMs = 0): void {
+  network.conditions = (_message, service) => (service === 'records' ? 'lost' : delayMs);
+}
+
+it.each([40_000, 180_000])(
+  'a gap is reported although the delayed records of the next %d ms follow it',
+  async (outageMs) => {
+    const network = await startEverySecond(OncePerTick());
+    await fixture.until('02:59:58.500');
+    loseRecords(network);
+    await blockEventLoop();
+    await fixture.pass(outageMs);
+    network.conditions = undefined;
+    await fixture.pass(30_000);
+    expect(reports()).toEqual(['missed 03:00:02 2']);
+  },
+);
+
+function warnings(): string[] {
+  return fixture.logged.filter((line) => line.includes('They may have run'));
+}
+
+it('ticks whose records a full buffer has discarded are logged, not reported as missed', async () => {
+  const network = await startEverySecond(Locked('report', { mode: 'shared' }));
+  await fixture.until('03:00:00.500');
+  loseRecords(network);
+  await fixture.pass(260_000);
+  network.conditions = undefined;
+  await fixture.pass(40_000);
+  expect(reports()).toEqual([]);
+  expect(warnings()).toEqual([expect.stringContaining('T03:00:01Z to ')]);
+});
+
+it.each([
+  { locks: 'are retained', keep: '10m' },
+  { locks: 'have expired', keep: '1m' },
+] as const)(
+  'ticks whose instance never delivers their records are logged, not reported as missed, if their locks $locks',
+  async ({ keep }) => {
+    const recovering = await startEverySecond(OncePerTick({ keep }));
+    const silent = await startEverySecond(OncePerTick({ keep }));
+    await fixture.until('03:00:00.500');
+    loseRecords(recovering);
+    loseRecords(silent, 200);
+    await fixture.until('03:00:01.500');
+    recovering.conditions = () => 'lost';
+    loseRecords(silent);
+    await fixture.until('03:00:21.500');
+    loseRecords(recovering);
+    await fixture.until('03:02:00');
+    recovering.conditions = undefined;
+    await fixture.pass(40_000);
+    expect(reports()).toEqual([]);
+    expect(warnings()[0]).toContain('T03:00:02Z to ');
+  },
+);
+
 it.each([
   { when: 'before the audit', delayMs: 25_000, expected: ['missed 03:00:03 1', 'missed 03:00:18 17'] },
+  { when: 'just before the audit', delayMs: 31_000, expected: ['missed 03:00:18 17', 'missed 03:00:03 1'] },
   { when: 'after the audit', delayMs: 34_000, expected: ['missed 03:00:18 18'] },
 ])(
   'each tick of a gap is reported once if an unconfirmed start arrives $when',
@@ -137,5 +196,20 @@ it('a run that blocks the event loop behind a response excuses the ticks that we
   network.conditions = () => 1;
   await fixture.until('03:03:15');
   network.conditions = undefined;
+  expect(reports()).toEqual([]);
+});
+
+it('ticks whose records are still on their way are not reported while their locks show that they have run', async () => {
+  const networks = [await startEverySecond(OncePerTick()), await startEverySecond(OncePerTick())];
+  await fixture.until('03:00:20.500');
+  // The instances get the ticks in turn, so the records of the first one leave a gap at every second tick.
+  for (const [index, network] of networks.entries())
+    network.conditions = (_message, service) =>
+      service === 'records' ? 'lost' : 5 * ((new Date().getUTCSeconds() + index + 1) % 2);
+  await fixture.pass(90_000);
+  for (const network of networks) {
+    network.conditions = undefined;
+    await fixture.pass(40_000);
+  }
   expect(reports()).toEqual([]);
 });

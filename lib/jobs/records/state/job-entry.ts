@@ -57,6 +57,8 @@ export type JobEntry =
       /** The number of ticks that a missed record stands for, and the first of them. */
       readonly missedTicks?: number;
       readonly missedSinceMs?: number;
+      /** As in `StoredRun`. */
+      readonly exceptTicks?: readonly number[];
       readonly result?: unknown;
       readonly beganMs: number;
       readonly endedMs: number;
@@ -85,6 +87,8 @@ export type JobEntry =
       readonly isPartial?: true;
       /** Whether other ticks lie between the lost ones. */
       readonly hasGaps?: true;
+      /** As in `StoredRun`. */
+      readonly exceptTicks?: readonly number[];
       /** The election group whose leader did not have the job, and that leader. */
       readonly foreignLeader?: ForeignLeader;
       /** The latest of the ticks that an instance without records has run. */
@@ -93,8 +97,8 @@ export type JobEntry =
     }
   /** The leader starts no tick after `afterMs`, so its successor may. */
   | { readonly type: 'handoff'; readonly afterMs: number }
-  /** The unaudited range with this end has been checked. */
-  | { readonly type: 'audited'; readonly untilMs: number; readonly by: string }
+  /** The unaudited range with this end has been checked or, with `isEvicted`, all evicted ranges up to it. */
+  | { readonly type: 'audited'; readonly untilMs: number; readonly isEvicted?: true; readonly by: string }
   /** Requests a manual run, or queues a tick that waits for its dependency. */
   | { readonly type: 'order'; readonly order: RunRequest; readonly nextMs?: number }
   /** Skips a pending run. */

@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import type { RunRequest } from '../../definitions/run-request.js';
 import type { JobEntry } from './job-entry.js';
+import { rangesOf } from './audit-backlog.js';
 import { JobState } from './job-state.js';
 import { runId } from './run-id.js';
 
@@ -48,6 +49,24 @@ describe('the state of a job', () => {
     crashed.apply(NOON + 200 * FIVE_S, { type: 'died', id: order.id, by: 'r~1' });
     expect(crashed.run(order.id)).toBeUndefined();
     expect(crashed.runToReport(order.id)).toMatchObject({ outcome: 'died', foundBy: 'r~1' });
+  });
+
+  it('keeps the gaps that later ones push out until their audit, and stays bounded', () => {
+    const state = afterRuns(0);
+    const recordAfter = (gapMs: number): void => {
+      const order = orderAt(gapMs + FIVE_S);
+      const times = { beganMs: order.tickMs, endedMs: order.tickMs };
+      state.apply(order.tickMs, { type: 'late', order, replica: 'r~1', outcome: 'done', ...times });
+    };
+    const gaps = Array.from({ length: 2_000 }, (_, nth) => NOON + (2 * nth + 1) * FIVE_S);
+    const isKept = (gapMs: number): boolean =>
+      rangesOf(state.data).some(({ afterMs, untilMs }) => afterMs < gapMs && gapMs <= untilMs);
+    [NOON - FIVE_S, ...gaps.slice(0, 500)].forEach(recordAfter);
+    expect(gaps.filter(isKept)).toEqual(gaps.slice(0, 500));
+    state.apply(NOON, { type: 'audited', untilMs: gaps[100]!, isEvicted: true, by: 'r~1' });
+    expect(gaps.filter(isKept)).toEqual(gaps.slice(100, 500));
+    gaps.slice(500).forEach(recordAfter);
+    expect(state.snapshot.length).toBeLessThan(50_000);
   });
 
   it.each(['between two ticks', 'of a pause'])('does not grow with the manual runs %s', (when) => {

@@ -2,7 +2,7 @@
 import { evictOldest } from '../../../common/collections/evict-oldest.js';
 import { isAudited, isOneOff, type JobPlan } from '../../definitions/job-plan.js';
 import type { RunRequest } from '../../definitions/run-request.js';
-import { evictedOf } from './audit-backlog.js';
+import { evictedOf, withoutRange, withRange } from './audit-backlog.js';
 import type { JobData, PendingRun, StoredRun } from './job-data.js';
 import { firstAttemptId, isTriggered, nextAttempt, replicaName, runId } from './run-id.js';
 import type { Entry, JobEntry, JobOutcome, StoredShards } from './job-entry.js';
@@ -14,7 +14,6 @@ import { union, withProgress, withSettledTicks } from './shard-progress.js';
 /** The number of finished runs, and of failures, retained per job. */
 export const RETAINED_RUNS = 20;
 const RETAINED_FAILURES = 10;
-const MAX_UNAUDITED = 20;
 const MAX_EVICTED = 100;
 /** Tick locks are kept for at least this long. */
 export const MIN_KEEP_MS = 60_000;
@@ -121,8 +120,7 @@ export class JobState {
         this.state.handoff = { afterMs: entry.afterMs, atMs };
         return;
       case 'audited':
-        if (this.state.unaudited)
-          this.state.unaudited = this.state.unaudited.filter(({ untilMs }) => untilMs !== entry.untilMs);
+        Object.assign(this.state, withoutRange(this.state, entry));
         return;
       case 'pause':
         this.deferAudit(atMs);
@@ -257,6 +255,8 @@ export class JobState {
     this.startShards(order, shards);
     if (shards) this.recordShards({ ...order, shards }, outcome, retryInMs !== undefined);
     if (order.cause === 'cron') this.accountTick(order.tickMs);
+    if (order.cause === 'cron' && outcome !== 'skipped' && outcome !== 'missed')
+      state.unconfirmedMs = Math.max(state.unconfirmedMs ?? 0, order.tickMs);
     if (retryInMs !== undefined) state.orders.push({ ...nextAttempt(order), dueMs: endedMs + retryInMs });
   }
 
@@ -373,7 +373,7 @@ export class JobState {
   private deferAudit(untilMs: number): void {
     const { state, cursorMs: afterMs } = this;
     if (!state.plan || !isAudited(state.plan) || state.paused || (state.nextMs ?? afterMs) > untilMs) return;
-    state.unaudited = [...(state.unaudited ?? []), { afterMs, untilMs }].slice(-MAX_UNAUDITED);
+    Object.assign(state, withRange(state, { afterMs, untilMs }));
   }
 
   /**
@@ -456,7 +456,7 @@ export class JobState {
 
 type RunDetails = Pick<
   StoredRun,
-  'error' | 'reason' | 'missedTicks' | 'missedSinceMs' | 'finishedMs' | 'result'
+  'error' | 'reason' | 'missedTicks' | 'missedSinceMs' | 'exceptTicks' | 'finishedMs' | 'result'
 >;
 
 function detailsOf({
@@ -464,6 +464,7 @@ function detailsOf({
   reason,
   missedTicks,
   missedSinceMs,
+  exceptTicks,
   finishedMs,
   result,
 }: RunDetails): RunDetails {
@@ -472,6 +473,7 @@ function detailsOf({
     ...(reason !== undefined && { reason }),
     ...(missedTicks !== undefined && { missedTicks }),
     ...(missedSinceMs !== undefined && { missedSinceMs }),
+    ...(exceptTicks !== undefined && { exceptTicks }),
     ...(finishedMs !== undefined && { finishedMs }),
     ...(result !== undefined && { result }),
   };

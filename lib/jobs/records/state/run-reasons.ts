@@ -93,6 +93,8 @@ export interface MissedTicks {
   readonly isPartial?: true;
   /** Whether other ticks lie between them. */
   readonly hasGaps?: true;
+  /** As in `MissedRange`. */
+  readonly exceptTicks?: readonly number[];
   /** The leader at the time of the latest one, if that is the cause. */
   readonly foreignLeader?: ForeignLeader;
 }
@@ -102,6 +104,8 @@ export interface MissedRange {
   readonly missedTicks?: number;
   /** The first of them. */
   readonly missedSinceMs?: number;
+  /** The ticks between them that it leaves out because they have a record, although that shows no success. */
+  readonly exceptTicks?: readonly number[];
 }
 
 interface ExplainedRun extends MissedRange {
@@ -163,9 +167,15 @@ export function explainCancelled(by: string): Explanation {
 }
 
 export function explainMissed(ticks: MissedTicks): Explanation & MissedRange {
-  const { lost, latestMs, firstMs = latestMs, foreignLeader } = ticks;
+  const { lost, latestMs, firstMs = latestMs, exceptTicks, foreignLeader } = ticks;
   const error = missedText(ticks) + (foreignLeader ? ` ${foreignLeaderText(foreignLeader)}` : '');
-  return { reason: 'not-started', error, missedTicks: lost, missedSinceMs: firstMs };
+  return {
+    reason: 'not-started',
+    error,
+    missedTicks: lost,
+    missedSinceMs: firstMs,
+    ...(exceptTicks && { exceptTicks }),
+  };
 }
 
 export function foreignLeaderText({ identity, group }: ForeignLeader): string {
