@@ -103,6 +103,51 @@ it.each([
   },
 );
 
+it('a gap that many late records follow is reported without the unrecorded runs before it', async () => {
+  const recovering = await startEverySecond(OncePerTick());
+  const silent = await startEverySecond(OncePerTick());
+  await fixture.until('03:00:00.500');
+  loseRecords(recovering);
+  loseRecords(silent, 200);
+  await fixture.until('03:00:01.500');
+  loseRecords(recovering, 200);
+  loseRecords(silent);
+  await fixture.until('03:01:01.500');
+  fixture.cluster.block(13_400);
+  loseRecords(recovering);
+  loseRecords(silent, 200);
+  await fixture.pass(60_000);
+  recovering.conditions = undefined;
+  await fixture.pass(30_000);
+  expect(reports()).toEqual(['missed 03:01:13 10']);
+  expect(warnings()).toEqual([expect.stringMatching(/T03:00:02Z to .*T03:01:03Z/)]);
+});
+
+it('the ticks that waitForCompletion has left out are not reported while the record of their run is delayed', async () => {
+  const start = () =>
+    fixture.start((instance) => [
+      providerWith([Cron('* * * * * *', { waitForCompletion: true }), OncePerTick()], () =>
+        timeOf(instance.jobs.current!.tick) === '03:00:02' ? sleep(instance, 14_500) : undefined,
+      ),
+    ]);
+  const [{ network: early }, { network: late }] = [await start(), await start()];
+  await fixture.until('03:00:00.500');
+  loseRecords(early);
+  loseRecords(late, 200);
+  await fixture.until('03:00:01.500');
+  loseRecords(early, 200);
+  loseRecords(late);
+  await fixture.until('03:00:16.700');
+  loseRecords(early);
+  loseRecords(late, 200);
+  await fixture.until('03:01:20');
+  for (const network of [early, late]) {
+    network.conditions = undefined;
+    await fixture.pass(40_000);
+  }
+  expect(reports()).toEqual([]);
+});
+
 it.each([
   { when: 'before the audit', delayMs: 25_000, expected: ['missed 03:00:03 1', 'missed 03:00:18 17'] },
   { when: 'just before the audit', delayMs: 31_000, expected: ['missed 03:00:18 17', 'missed 03:00:03 1'] },

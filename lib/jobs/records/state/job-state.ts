@@ -41,8 +41,10 @@ export class JobState {
   private readonly evicted = new Map<string, StoredRun>();
 
   constructor(snapshot: string | undefined) {
-    const empty: JobData = { accountedMs: 0, runs: [], orders: [], parts: [] };
-    this.state = snapshot === undefined ? empty : { ...empty, ...(JSON.parse(snapshot) as JobData) };
+    const { savedMs, ...stored } = JSON.parse(snapshot ?? '{}') as Partial<JobData> & { savedMs?: number };
+    this.state = { accountedMs: 0, runs: [], orders: [], parts: [], ...stored };
+    // A compaction by 0.13 copies the evicted ranges but ignores their audit, so they would be reported again.
+    if (savedMs !== this.state.accountedMs) delete this.state.evictedRanges;
   }
 
   get data(): Readonly<JobData> {
@@ -51,7 +53,8 @@ export class JobState {
 
   /** The serialized state, as the constructor accepts it. */
   get snapshot(): string {
-    return asciiJson(this.state);
+    const { state } = this;
+    return asciiJson({ ...state, savedMs: state.evictedRanges && state.accountedMs });
   }
 
   /**
@@ -63,7 +66,7 @@ export class JobState {
     return plan?.previous ? Math.min(accountedMs, nextMs - 1) : accountedMs;
   }
 
-  /** Whether the audit has yet to check a tick. */
+  /** Whether a tick lies after the cursor or in an `unaudited` range. */
   isUnaudited(tickMs: number): boolean {
     const { unaudited = [] } = this.state;
     return (
