@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { Cron } from '@nestjs/schedule';
+import { Cron, SchedulerRegistry } from '@nestjs/schedule';
 import { LeaderOnly, Locked, OncePerTick, Sharded } from 'nestjs-interlock';
 import { sleep } from '../../../lib/common/time/timeouts.js';
 import type { Network } from '../../models/jobs/network.js';
@@ -102,6 +102,38 @@ it.each([
     expect(warnings()[0]).toContain('T03:00:02Z to ');
   },
 );
+
+it('the skips of a locked job that an outage of the records has lost are not reported as missed', async () => {
+  const { network } = await fixture.start((instance) => [
+    providerWith([Cron('* * * * * *'), Locked('report')], () => sleep(instance, 400_000)),
+  ]);
+  await fixture.until('03:00:00.500');
+  loseRecords(network);
+  await fixture.pass(130_000);
+  network.conditions = undefined;
+  await fixture.pass(40_000);
+  expect(reports().filter((report) => report.startsWith('missed'))).toEqual([]);
+  expect(warnings()).toHaveLength(1);
+});
+
+it('a later instance does not report the ticks of a stopped timer that many late records follow', async () => {
+  const decorators = () => [Cron('* * * * * *', { name: 'report' }), OncePerTick()];
+  const start = () => fixture.start(() => [providerWith(decorators(), () => undefined)]);
+  const { app, network } = await start();
+  await fixture.until('02:59:58.500');
+  loseRecords(network);
+  await fixture.until('03:00:00.500');
+  const timer = app.get(SchedulerRegistry).getCronJob('report');
+  void timer.stop();
+  await fixture.pass(2_000);
+  timer.start();
+  await fixture.pass(28_000);
+  network.conditions = undefined;
+  await fixture.pass(1_000);
+  await start();
+  await fixture.pass(60_000);
+  expect(reports()).toEqual([]);
+});
 
 it('a gap that many late records follow is reported without the unrecorded runs before it', async () => {
   const recovering = await startEverySecond(OncePerTick());

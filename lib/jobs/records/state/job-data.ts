@@ -63,8 +63,6 @@ export interface JobData {
   unaudited?: TimeRange[];
   /** The ranges that later ones have pushed out of `unaudited`, oldest first. */
   evictedRanges?: readonly TimeRange[] | undefined;
-  /** The latest tick that has run before it had a record. */
-  unconfirmedMs?: number;
   /** The ticks whose records left the history before the audit reached them. */
   evictedTicks?: readonly number[] | undefined;
   /** When the runs with `waitForCompletion` that left the history before their audit began and ended. */

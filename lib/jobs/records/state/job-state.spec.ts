@@ -65,10 +65,13 @@ describe('the state of a job', () => {
     expect(gaps.filter(isKept)).toEqual(gaps.slice(0, 500));
     state.apply(NOON, { type: 'audited', untilMs: gaps[100]!, isEvicted: true, by: 'r~1' });
     expect(gaps.filter(isKept)).toEqual(gaps.slice(100, 500));
-    const stored = JSON.parse(state.snapshot) as { accountedMs: number };
-    const compactedByOldRelease = JSON.stringify({ ...stored, accountedMs: stored.accountedMs + FIVE_S });
     expect(new JobState(state.snapshot).data.evictedRanges).toHaveLength(380);
-    expect(new JobState(compactedByOldRelease).data.evictedRanges).toBeUndefined();
+    // 0.13 changes the cursor or the runs, and copies the other fields.
+    const laterMs = state.data.accountedMs + FIVE_S;
+    for (const change of [{ accountedMs: laterMs }, { runs: [{ ...orderAt(laterMs), beganMs: laterMs }] }]) {
+      const compacted = JSON.stringify({ ...(JSON.parse(state.snapshot) as object), ...change });
+      expect(new JobState(compacted).data.evictedRanges).toBeUndefined();
+    }
     gaps.slice(500).forEach(recordAfter);
     expect(state.snapshot.length).toBeLessThan(50_000);
   });

@@ -44,7 +44,7 @@ export class JobState {
     const { savedMs, ...stored } = JSON.parse(snapshot ?? '{}') as Partial<JobData> & { savedMs?: number };
     this.state = { accountedMs: 0, runs: [], orders: [], parts: [], ...stored };
     // A compaction by 0.13 copies the evicted ranges but ignores their audit, so they would be reported again.
-    if (savedMs !== this.state.accountedMs) delete this.state.evictedRanges;
+    if (savedMs !== latestChangeMs(this.state)) delete this.state.evictedRanges;
   }
 
   get data(): Readonly<JobData> {
@@ -54,7 +54,7 @@ export class JobState {
   /** The serialized state, as the constructor accepts it. */
   get snapshot(): string {
     const { state } = this;
-    return asciiJson({ ...state, savedMs: state.evictedRanges && state.accountedMs });
+    return asciiJson({ ...state, savedMs: state.evictedRanges && latestChangeMs(state) });
   }
 
   /**
@@ -258,8 +258,6 @@ export class JobState {
     this.startShards(order, shards);
     if (shards) this.recordShards({ ...order, shards }, outcome, retryInMs !== undefined);
     if (order.cause === 'cron') this.accountTick(order.tickMs);
-    if (order.cause === 'cron' && outcome !== 'skipped' && outcome !== 'missed')
-      state.unconfirmedMs = Math.max(state.unconfirmedMs ?? 0, order.tickMs);
     if (retryInMs !== undefined) state.orders.push({ ...nextAttempt(order), dueMs: endedMs + retryInMs });
   }
 
@@ -455,6 +453,11 @@ export class JobState {
     const discarded = ended.filter((one) => !kept.has(one));
     Object.assign(this.state, evictedOf(this.state, this.cursorMs, discarded));
   }
+}
+
+/** Changes with each new record, also during a pause, when the cursor does not move. */
+function latestChangeMs({ accountedMs, runs }: JobData): number {
+  return Math.max(accountedMs, runs.at(-1)?.beganMs ?? 0);
 }
 
 type RunDetails = Pick<
