@@ -50,7 +50,13 @@ describe('PostgreSQL tables from an older release', () => {
     const { backend: others } = await trial.connect();
     await trial.server.query(COLUMN);
     await read();
-    const starting = trial.connect();
+    // On a slow machine, the turns below outlast one attempt.
+    const start = (): Promise<unknown> =>
+      trial.connect().catch((error: Error) => {
+        if (!error.message.includes('is locked by a long transaction')) throw error;
+        return start();
+      });
+    const starting = start();
     let isStarted = false;
     void starting.then(() => (isStarted = true));
     // A plain ALTER would wait for the reader and block all later statements.

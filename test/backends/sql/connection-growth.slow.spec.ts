@@ -147,6 +147,8 @@ describe.each(SQL_DATABASES)('an owned pool on $name', (database) => {
   afterAll(() => trial.close());
 
   it('serves a burst with its open connections until requests have waited', async () => {
+    // The server lists a session for a moment after its client has closed it, as those of the setup.
+    await until(async () => (await trial.connections()) === 0, 'the sessions of the setup to end');
     const backend = database.backend(trial.server.url, SIZE);
     // No time passes on this clock.
     const locks = new Locks(backend, { prefix: 'interlock', clock: new ManualClock() });

@@ -8,6 +8,7 @@ import { beforeExpiry } from '../../support/before-expiry.js';
 import { until } from '../../support/until.js';
 
 const HOUR_MS = 3_600_000;
+const DEFAULT_WAIT_MS = 5_000;
 
 describe.each(SQL_DATABASES)('open guarded transactions on $name', (database) => {
   let trial: Awaited<ReturnType<typeof database.open>>;
@@ -149,7 +150,10 @@ describe.each(SQL_DATABASES)('open guarded transactions on $name', (database) =>
       held.push([grant, await guarded(grant)]);
     }
     const waiters = Promise.all(keys.map((key) => locks.acquire(key, { wait: '1m' })));
-    for (let n = 0; n < 30; n++) await (await locks.acquire(`free:${n}`)).release();
+    // If the test fails before it awaits them, the shutdown rejects them.
+    waiters.catch(() => undefined);
+    for (let n = 0; n < 30; n++)
+      await (await beforeExpiry(DEFAULT_WAIT_MS, () => locks.acquire(`free:${n}`))).release();
     for (const [grant, connection] of held) {
       await connection.rows('COMMIT');
       await holder.release(grant);

@@ -6,6 +6,7 @@ import { LockService } from 'nestjs-interlock';
 import { mysql } from 'nestjs-interlock/mysql';
 import { postgres } from 'nestjs-interlock/postgres';
 import { redis } from 'nestjs-interlock/redis';
+import { beforeExpiry } from '../../../support/before-expiry.js';
 import { Tunnel } from '../../../support/network/tunnel.js';
 import { MariadbServer } from '../../../support/servers/mariadb-server.js';
 import { PostgresServer } from '../../../support/servers/postgres-server.js';
@@ -15,6 +16,7 @@ import { SINGLE_SERVERS } from './single-servers.js';
 
 /** Fills a pool of the default size. */
 const BURST = 10;
+const DEFAULT_WAIT_MS = 5_000;
 
 function lockAll(locks: LockService, stem: string, count: number, wait?: '30s'): Promise<string[]> {
   const options = wait === undefined ? {} : { wait };
@@ -53,7 +55,9 @@ describe('a call with the default wait', () => {
     await locks.start();
     await demoted.call('REPLICAOF', '127.0.0.1', promoted.port);
     const switching = setTimeout(() => tunnel.redirectTo(promoted.port), 500);
-    expect(await lockAll(locks, 'after', 1).finally(() => clearTimeout(switching))).toEqual(['ran']);
+    // The new primary has just started, so it grants nothing for 2 s. A stall can use up the rest of the wait.
+    const call = beforeExpiry(DEFAULT_WAIT_MS, () => lockAll(locks, 'after', 1));
+    expect(await call.finally(() => clearTimeout(switching))).toEqual(['ran']);
   });
 });
 
