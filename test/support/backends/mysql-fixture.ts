@@ -37,7 +37,7 @@ export class MysqlFixture extends BackendFixture {
     }
     const [row] = await queryMysql(
       this.server.urlOf(OBSERVER, 'information_schema'),
-      `SELECT COUNT(*) AS n FROM processlist WHERE user <> '${OBSERVER}' AND host <> ''`,
+      `SELECT COUNT(*) AS n FROM processlist WHERE user <> '${OBSERVER}' AND host <> '' AND command <> 'Daemon'`,
     );
     return Number(row?.['n']);
   }
