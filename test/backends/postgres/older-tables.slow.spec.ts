@@ -51,10 +51,10 @@ describe('PostgreSQL tables from an older release', () => {
     await trial.server.query(COLUMN);
     await read();
     // On a slow machine, the turns below outlast one attempt.
-    const start = (): Promise<unknown> =>
+    const start = (retries = 5): Promise<unknown> =>
       trial.connect().catch((error: Error) => {
-        if (!error.message.includes('is locked by a long transaction')) throw error;
-        return start();
+        if (retries === 0 || !error.message.includes('is locked by a long transaction')) throw error;
+        return start(retries - 1);
       });
     const starting = start();
     let isStarted = false;

@@ -276,7 +276,7 @@ it('a run that blocks the event loop behind a response excuses the ticks that we
   expect(reports()).toEqual([]);
 });
 
-it('ticks whose records are still on their way are not reported while their locks show that they have run', async () => {
+it('the gaps between late records are not reported if their locks show that another instance has run them', async () => {
   const networks = [await startEverySecond(OncePerTick()), await startEverySecond(OncePerTick())];
   await fixture.until('03:00:20.500');
   // The instances get the ticks in turn, so the records of the first one leave a gap at every second tick.
